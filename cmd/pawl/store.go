@@ -228,5 +228,5 @@ func (s *store) durable() bool {
 func (s *store) examine() (*doctor.Report, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*doctor.Patience)
 	defer cancel()
-	return open.Examine(ctx, s.target, doctor.Options{TTL: pawl.DefaultTTL})
+	return open.Examine(ctx, s.target, doctor.Options{TTL: pawl.DefaultTTL, ServerOnly: true})
 }

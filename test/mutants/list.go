@@ -57,6 +57,7 @@ func mutants() []mutant {
 		backoffMutants(),
 		fileMutants(),
 		hintMutants(),
+		doctorMutants(),
 		packageFenceMutants(),
 		transactionMutants(),
 		jobMutants(),

@@ -190,6 +190,10 @@ func TestMariaDB(t *testing.T) {
 		t.Errorf("all is flushed: got the promises %+v, want a durable one", r.Promises)
 	}
 
+	o.run("SET GLOBAL rpl_semi_sync_master_enabled = ON")
+	verdict(t, url, "SQL-REPLICAS", doctor.Unknown, "exclusive", doctor.Unsure)
+	o.run("SET GLOBAL rpl_semi_sync_master_enabled = OFF")
+
 	host, port, _ := net.SplitHostPort(addr)
 	replica := exec.Command("mariadb-binlog", "--no-defaults", "--read-from-remote-server", "--stop-never", "--raw",
 		"--result-file="+t.TempDir()+"/", "--user=root", "--host="+host, "--port="+port, "changes.000001")
@@ -220,7 +224,7 @@ func TestMariaDB(t *testing.T) {
 
 func TestSQLite(t *testing.T) {
 	t.Parallel()
-	r := examine(t, "sqlite://"+t.TempDir()+"/locks.db", probing)
+	r := examine(t, "sqlite://"+diskDir(t)+"/locks.db", probing)
 	expect(t, r, "SQL-TABLES", doctor.Pass)
 	expect(t, r, "PROBE", doctor.Pass)
 	if r.Promises.Durable.Answer != doctor.Yes || r.Promises.Exclusive.Answer != doctor.Yes {

@@ -41,6 +41,10 @@ type Options struct {
 	TTL   time.Duration // of the locks that it is to keep
 	Probe bool          // take a lock, renew and release it
 
+	// ServerOnly leaves out the standbys of a database, and the file system of SQLite.
+	// They don't count for pawl run --require.
+	ServerOnly bool
+
 	StoreFlags []string // that a suggested command of pawl needs for this store
 
 	// Lookup returns the addresses of a host. If it is nil, the resolver of the system does.
@@ -83,6 +87,8 @@ type Exam struct {
 	URL    *storeurl.URL
 	Report *Report
 	Owned  []io.Closer // closed when the exam ends
+
+	limit Cell // see [Exam.LimitExclusion]
 }
 
 // Found notes the outcome of c at a server, or "" if the store has only one. Several

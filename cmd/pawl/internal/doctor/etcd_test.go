@@ -33,7 +33,7 @@ func TestEtcd(t *testing.T) {
 	if p := r.Promises; p.Durable.Answer != doctor.Yes || p.Quorum.Answer != doctor.Yes || p.Fencing.Answer != doctor.Yes {
 		t.Errorf("three members: got the promises %+v, want all", p)
 	}
-	soon(t, "etcd://"+addrs[0], "ETCD-MEMBERS", doctor.Warn)
+	verdict(t, "etcd://"+addrs[0], "ETCD-MEMBERS", doctor.Warn, "exclusive", doctor.Yes)
 	soon(t, url, "ETCD-LEASE", doctor.Fail, ttl(time.Second))
 	members[2].Kill()
 	client, err := clientv3.New(clientv3.Config{Endpoints: addrs[:2], Logger: zap.NewNop()})
@@ -45,7 +45,8 @@ func TestEtcd(t *testing.T) {
 		_, err := client.Get(ctx, "any")
 		return err
 	})
-	soon(t, url, "ETCD-HEALTH", doctor.Warn)
+	verdict(t, url, "ETCD-HEALTH", doctor.Warn, "exclusive", doctor.Unsure)
+	verdict(t, "etcd://"+addrs[0], "ETCD-VERSION", doctor.Unknown, "exclusive", doctor.Unsure)
 }
 
 // An installed etcd may be one whose leases don't outlast a change of the leader, and

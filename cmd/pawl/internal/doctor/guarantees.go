@@ -102,11 +102,31 @@ func (p Promises) Of(name string) Cell {
 	return Cell{Unsure, "unknown guarantee"}
 }
 
+// Doubt records that exclusion depends on a server or setting that could not be examined.
+func (e *Exam) Doubt(why string) { e.LimitExclusion(Cell{Unsure, why}) }
+
+// LimitExclusion makes c the best answer that [Exam.Conclude] gives for exclusion in a failover or a partition.
+func (e *Exam) LimitExclusion(c Cell) { e.limit = e.limit.atMost(c) }
+
+// atMost returns limit if that is a worse answer than c, and otherwise c.
+func (c Cell) atMost(limit Cell) Cell {
+	severity := map[Answer]int{Unsure: 1, No: 2}
+	if severity[limit.Answer] > severity[c.Answer] {
+		return limit
+	}
+	return c
+}
+
 // Conclude makes the table. Its first row is that of a pause. The store counts as
 // exclusive and fencing if the other rows say so. Two rows don't count: no store can help
 // a pause, and the operators are responsible for the clocks.
 func (e *Exam) Conclude(rest [4]Guarantee, durable, fair, quorum Cell) {
 	table := append([]Guarantee{paused()}, rest[:]...)
+	for i, g := range table {
+		if g.Fault == Failover || g.Fault == Partition {
+			table[i].Exclusion = g.Exclusion.atMost(e.limit)
+		}
+	}
 	e.Report.Guarantees = table
 	p := Promises{Exclusive: Holds(""), Fencing: Holds(""), Durable: durable, Fair: fair, Quorum: quorum}
 	for _, g := range table {

@@ -208,9 +208,8 @@ func TestLatency(t *testing.T) {
 
 func TestFile(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	r := examine(t, "file://"+dir+"/new/locks")
-	expect(t, r, "FILE-RIGHTS", doctor.Pass)
+	dir := diskDir(t)
+	r := verdict(t, "file://"+dir+"/new/locks", "FILE-RIGHTS", doctor.Pass, "durable", doctor.Yes)
 	if _, err := os.Stat(dir + "/new"); err == nil {
 		t.Error("the doctor has made the directory, and was to look only")
 	}

@@ -1,5 +1,11 @@
 package doctor
 
+// NotCompared reports an address of the URL that could not be compared with the others.
+func (e *Exam) NotCompared(check, address string) {
+	e.Found(check, Unknown, address, "repair the server, or remove it from the URL or from DNS", "an address was not compared with the others, and may lead to a second store")
+	e.Doubt("an address may lead to a second store (" + check + ")")
+}
+
 // TwoStores reports that the hosts of the URL lead to two stores. Nothing else of the store
 // counts then, so it concludes the exam.
 func (e *Exam) TwoStores(check, do, what string, args ...any) {

@@ -88,6 +88,7 @@ func TestZooKeeperEnsemble(t *testing.T) {
 		t.Errorf("three servers: got the promises %+v, want all", p)
 	}
 	soon(t, url, "PROBE", doctor.Pass, probing)
+	verdict(t, "zk://"+addrs[0]+"?tick=100ms", "ZOOKEEPER-ENSEMBLE", doctor.Warn, "quorum", doctor.Yes)
 	for _, s := range servers {
 		if mode, err := s.Mode(); err == nil && mode == "follower" {
 			s.Stop() // it takes connections, and never answers

@@ -57,6 +57,9 @@ held. On PostgreSQL, make each commit wait for a replica, and fail over only to 
 
 Run two replicas, because commits block while none is available. Semi-synchronous replication in MySQL and MariaDB also waits, but only until a timeout.
 
+The result is unknown if there is a sign of a disconnected replica: an unused replication slot, a name in synchronous_standby_names, a standby in the
+URL, or semi-synchronous replication. The doctor can't detect a replica that has left no such sign.
+
 Alternatively, make the database reject a former holder's writes with sqlstore.Held (docs/guides/fencing.md).`},
 
 		{ID: sqlConnections, What: "the server can accept more connections", Text: `

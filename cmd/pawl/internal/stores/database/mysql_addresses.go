@@ -82,6 +82,8 @@ func (e *exam) reachMySQL(ctx context.Context, addresses []doctor.Address) (gran
 			granting = append(granting, servers[i])
 		} else if !errors.Is(err, errGrantsNothing) {
 			e.notCompared(servers[i].name, err)
+		} else {
+			e.mysqlReplica = servers[i].name
 		}
 	}
 	return granting

@@ -35,7 +35,7 @@ func expect(t *testing.T, want []doctor.Status, addresses ...string) (last docto
 	}
 	var e *exam
 	polltest.Until(t, "an answer from each address", func() bool {
-		e = &exam{&doctor.Exam{Options: doctor.Options{Probe: true, Lookup: lookup}, URL: u, Report: new(doctor.Report)}}
+		e = &exam{Exam: &doctor.Exam{Options: doctor.Options{Probe: true, Lookup: lookup}, URL: u, Report: new(doctor.Report)}}
 		e.twoMySQLServers(t.Context())
 		return !slices.ContainsFunc(e.Report.Findings, func(f doctor.Finding) bool { return strings.Contains(f.What, "deadline") })
 	})

@@ -37,8 +37,8 @@ func (e *exam) etcd(ctx context.Context) error {
 		return nil
 	}
 	e.etcdRights(ctx, client, key)
-	old := e.etcdServers(ctx, client)
-	members := e.etcdMembers(ctx, client)
+	seen := e.etcdServers(ctx, client)
+	members := e.etcdMembers(ctx, client, seen)
 	e.leases(ctx, client)
 	e.Timed(ctx, func(ctx context.Context) error {
 		if err := ask(ctx); !errors.Is(err, rpctypes.ErrPermissionDenied) {
@@ -46,7 +46,7 @@ func (e *exam) etcd(ctx context.Context) error {
 		}
 		return nil
 	})
-	e.etcdGuarantees(members, old)
+	e.etcdGuarantees(members, e.hasOldMember())
 	return nil
 }
 
@@ -70,10 +70,8 @@ func (e *exam) etcdRights(ctx context.Context, client *clientv3.Client, key stri
 	}
 }
 
-// etcdServers asks each member that the URL names how it is, and reports whether one
-// of them has mistakes that cost locks when the leader changes.
-func (e *exam) etcdServers(ctx context.Context, client *clientv3.Client) (old doctor.Answer) {
-	old = doctor.No
+// etcdServers examines each member that the URL names, and returns the IDs of those that respond.
+func (e *exam) etcdServers(ctx context.Context, client *clientv3.Client) (seen []uint64) {
 	e.Report.Servers = len(client.Endpoints())
 	for i, endpoint := range client.Endpoints() {
 		name := ""
@@ -84,13 +82,13 @@ func (e *exam) etcdServers(ctx context.Context, client *clientv3.Client) (old do
 		status, err := client.Status(ctx, endpoint)
 		cancel()
 		if errors.Is(err, rpctypes.ErrPermissionDenied) {
-			e.Found(etcdVersion, doctor.Unknown, name, "", "can't check the version: permission denied")
+			e.Found(etcdVersion, doctor.Unknown, name, "run the doctor as a user with the root role", "can't check the version: permission denied")
 			e.Found(etcdSpace, doctor.Unknown, name, "", "can't check the database size: permission denied")
-			old = doctor.Unsure
 			continue
 		}
 		if err != nil {
 			e.Found(etcdHealth, doctor.Warn, name, "start the member, or remove it from the URL", "a member does not respond")
+			e.Found(etcdVersion, doctor.Unknown, name, "start the member", "the version of a member that does not respond is unknown")
 			continue
 		}
 		if status.Leader == 0 {
@@ -99,23 +97,46 @@ func (e *exam) etcdServers(ctx context.Context, client *clientv3.Client) (old do
 			e.Found(etcdHealth, doctor.Pass, name, "", "the member responds and has a leader")
 		}
 		e.Report.Kind = "etcd " + status.Version
-		if e.etcdVersion(name, status.Version) {
-			old = doctor.Yes
-		}
+		e.etcdVersion(name, status.Version)
 		e.etcdSpace(name, status)
+		seen = append(seen, status.Header.GetMemberId())
 	}
-	return old
+	return seen
+}
+
+// unlistedMember checks the version of a member that the URL does not name, because it can become the leader.
+func (e *exam) unlistedMember(ctx context.Context, client *clientv3.Client, id uint64, name string, urls []string) {
+	for _, url := range urls {
+		_, addr, _ := strings.Cut(url, "://") // its scheme must not turn TLS off
+		if status, err := client.Status(ctx, addr); err == nil && status.Header.GetMemberId() == id {
+			e.Report.Servers++
+			e.etcdVersion(addr, status.Version)
+			return
+		}
+	}
+	e.Found(etcdVersion, doctor.Unknown, name, "start the member, and list it in the URL", "the version of a member that can't be reached is unknown")
+}
+
+// hasOldMember reports whether a member has bugs that cost locks when the leader changes.
+func (e *exam) hasOldMember() doctor.Answer {
+	switch {
+	case e.Failed(etcdVersion):
+		return doctor.Yes
+	case e.Has(etcdVersion, doctor.Unknown), e.Has(etcdMembers, doctor.Unknown):
+		return doctor.Unsure
+	}
+	return doctor.No
 }
 
 // soundEtcd are the first releases of their series whose leases outlast a change of the
 // leader. Later series have no such mistakes.
 var soundEtcd = map[string]int{"3.4": 38, "3.5": 23, "3.6": 5}
 
-func (e *exam) etcdVersion(server, version string) (old bool) {
+func (e *exam) etcdVersion(server, version string) {
 	var major, minor, patch int
 	if _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); err != nil {
 		e.Found(etcdVersion, doctor.Unknown, server, "", "unrecognised version %s", plain.Quote(version))
-		return false
+		return
 	}
 	series := fmt.Sprintf("%d.%d", major, minor)
 	least, listed := soundEtcd[series]
@@ -127,9 +148,7 @@ func (e *exam) etcdVersion(server, version string) (old bool) {
 			"etcd %s may revoke a lease that was renewed, or confirm one that was revoked, when its leader changes", version)
 	default:
 		e.Found(etcdVersion, doctor.Pass, server, "", "etcd %s", version)
-		return false
 	}
-	return true
 }
 
 // defaultQuota counts for a server that does not tell its own.
@@ -154,7 +173,7 @@ func (e *exam) etcdSpace(server string, s *clientv3.StatusResponse) {
 }
 
 // etcdMembers returns how many members vote, 0 if that is not told.
-func (e *exam) etcdMembers(ctx context.Context, client *clientv3.Client) (voters int) {
+func (e *exam) etcdMembers(ctx context.Context, client *clientv3.Client, seen []uint64) (voters int) {
 	ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
 	defer cancel()
 	list, err := client.MemberList(ctx)
@@ -163,8 +182,12 @@ func (e *exam) etcdMembers(ctx context.Context, client *clientv3.Client) (voters
 		return 0
 	}
 	for _, m := range list.Members {
-		if !m.IsLearner {
-			voters++
+		if m.IsLearner {
+			continue
+		}
+		voters++
+		if !slices.Contains(seen, m.ID) && e.hasOldMember() == doctor.No {
+			e.unlistedMember(ctx, client, m.ID, m.Name, m.ClientURLs)
 		}
 	}
 	switch named := len(e.URL.Hosts); {

@@ -17,9 +17,7 @@ import (
 
 // afterReboot says whether the locks in dir are exclusive across a reboot.
 func afterReboot(dir string) doctor.Cell {
-	const tmpfs = 0x01021994 // of Linux
-	var st unix.Statfs_t
-	if unix.Statfs(dir, &st) == nil && st.Type == tmpfs {
+	if doctor.InMemory(dir) {
 		return doctor.Holds("only for pawl run: tmpfs loses periods, handles and the locks of pawl serve")
 	}
 	return doctor.Holds("periods, handles and the locks of pawl serve survive a reboot")

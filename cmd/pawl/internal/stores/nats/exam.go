@@ -88,9 +88,11 @@ func (e *exam) natsReplicas(replicas int, clustered bool, bucket *jetstream.Stre
 	case !clustered && replicas > 1:
 		e.Found(natsReplicas, doctor.Fail, "", "remove replicas from the URL", "the URL requests %d replicas, but this server is not in a cluster", replicas)
 	case !clustered:
-		e.Found(natsReplicas, doctor.Pass, "", "", "the locks are on a single server, so no failover can lose them")
+		e.Found(natsReplicas, doctor.Pass, "", "", "the locks are on a single server, which is not in a cluster")
 	case replicas < 3:
 		e.Found(natsReplicas, doctor.Warn, "", more, "the locks are on only %s of the cluster: a single failure stops clients from acquiring and renewing locks", plain.Count(replicas, "server", "servers"))
+	case bucket == nil:
+		e.Found(natsReplicas, doctor.Pass, "", "", "there is no bucket yet, and the first lock requests %d replicas", replicas)
 	case behind > 0:
 		e.Found(natsReplicas, doctor.Warn, "", "start any server that is down, and check "+stream+" info KV_pawl", "the locks are replicated to %d servers, with %d down or lagging", replicas, behind)
 	default:

@@ -30,6 +30,11 @@ func (e *exam) twoSystems(ctx context.Context) bool {
 		})
 	}
 	all.Wait()
+	for i, c := range conns {
+		if c == nil {
+			e.NotCompared(natsReplicas, e.URL.Hosts[i].Addr())
+		}
+	}
 	conns = slices.DeleteFunc(conns, func(c *natsclient.Conn) bool { return c == nil })
 	for _, c := range conns {
 		defer c.Close()

@@ -53,12 +53,14 @@ func (e *exam) twoMasters(ctx context.Context, u *storeurl.URL, s *server) bool 
 		return false
 	}
 	urls := []*storeurl.URL{u}
+	var pinned []doctor.Address // of urls[1:]
 	for _, a := range e.Addresses(ctx, u) {
 		if a.At != a.Host {
 			urls = append(urls, a.Pin(u, doctor.Seeds))
+			pinned = append(pinned, a)
 		}
 	}
-	failed := make(map[*storeurl.URL]bool)
+	failed, silent := make(map[*storeurl.URL]bool), make(map[*storeurl.URL]bool)
 	var first goredis.UniversalClient
 	var firstID string
 	for i := range max(newConnections, len(urls)) {
@@ -78,6 +80,7 @@ func (e *exam) twoMasters(ctx context.Context, u *storeurl.URL, s *server) bool 
 		}
 		client.Close()
 		failed[u] = err != nil
+		silent[u] = err != nil && !answered(err)
 		if id == "" || id == firstID {
 			continue
 		}
@@ -86,6 +89,11 @@ func (e *exam) twoMasters(ctx context.Context, u *storeurl.URL, s *server) bool 
 			e.TwoStores(redisRole, "point the load balancer or DNS name at a single master",
 				"%s leads to two masters, %.8s and %.8s, and each would grant the same lock", s.rdb.Options().Addr, firstID, id)
 			return true
+		}
+	}
+	for i, a := range pinned {
+		if silent[urls[i+1]] {
+			e.NotCompared(redisRole, a.String())
 		}
 	}
 	return false

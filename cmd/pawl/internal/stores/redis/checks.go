@@ -178,7 +178,8 @@ separate prefix without a quarantine. All clients of a prefix must use the same 
 
 To change it, stop all clients, wait until their locks have expired, and delete the key pawl.node:PREFIX, by default pawl.node:lock:.
 
-A quarantine needs permission to run INFO, and is not available on a cluster.`},
+A quarantine needs permission to run INFO, and is not available on a cluster. A failback within one TTL can bypass it: see
+docs/stores/redis.md#planned-failover.`},
 
 		{ID: redisReplicas, What: "a master that was cut off from its replicas stops granting", Text: `
 Replication is asynchronous. A master that is cut off from its replicas keeps granting the same locks as its successor (split brain), until it
@@ -201,6 +202,9 @@ A promoted replica may still lack the latest locks. To protect against that, use
 		{ID: redisFailover, What: "a replica takes over when the master dies", Text: `
 Replicas don't fail over by themselves: Sentinel or the masters of a cluster promote them. A majority of sentinels must agree, so run three
 on three machines. pawl finds the new master only with redis+sentinel:// or redis+cluster://.
+
+The check fails if two sentinels name different masters, because each master grants the same locks. That includes sentinels that the URL does
+not list, but the others know. Sentinels remember a removed sentinel or replica until you run SENTINEL RESET.
 
 A failover can lose locks: see REDIS-REPLICAS and REDIS-QUARANTINE. If that is unacceptable, use a quorum, etcd or ZooKeeper (docs/stores/README.md).`},
 

@@ -57,7 +57,7 @@ func TestClocks(t *testing.T) {
 		{"set forward", func(n int) time.Duration { return time.Duration(n/10) * time.Hour }, doctor.Pass, doctor.Fail, doctor.Pass},
 		{"set back", func(n int) time.Duration { return -time.Duration(n/10) * time.Hour }, doctor.Pass, doctor.Fail, doctor.Pass},
 	} {
-		e := &exam{&doctor.Exam{Options: doctor.Options{TTL: time.Hour}, URL: new(storeurl.URL), Report: new(doctor.Report)}}
+		e := &exam{Exam: &doctor.Exam{Options: doctor.Options{TTL: time.Hour}, URL: new(storeurl.URL), Report: new(doctor.Report)}}
 		s := connect(test.name, test.skew)
 		e.answers(t.Context(), []*server{s})
 		e.skew([]*server{s, connect("another", func(int) time.Duration { return 0 })})

@@ -30,7 +30,12 @@ type server struct {
 	flagless bool     // it refuses script flags
 
 	skipsReplay bool // it may skip locks when it loads its append-only file
+
+	unannounced []*server // see findUnannounced
 }
+
+// reports reports whether the server's INFO has a field.
+func (s *server) reports(field string) bool { return s.info[field] != "" }
 
 // redis examines a server, what Sentinel names, or a cluster.
 func (e *exam) redis(ctx context.Context) error {
@@ -52,11 +57,12 @@ func (e *exam) redis(ctx context.Context) error {
 	if e.twoStores(ctx, servers) {
 		return nil
 	}
-	if len(masters) > 0 {
-		e.wakeups(ctx, client, masters[0])
+	for _, master := range masters {
+		e.wakeups(ctx, client, master)
 	}
+	e.findUnannounced(ctx, servers)
 	e.promotions(servers)
-	e.failover(ctx, masters)
+	e.failover(ctx, servers)
 	e.answers(ctx, servers)
 	e.redisGuarantees(servers)
 	return nil

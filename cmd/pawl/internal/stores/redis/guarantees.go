@@ -8,6 +8,11 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 )
 
+const (
+	twoMastersGrant = "the old and the new master can each keep enough replicas to grant locks (REDIS-REPLICAS)"
+	evictionUnknown = "a server does not report whether it evicts locks (REDIS-EVICTION)"
+)
+
 // worst returns what holds for all servers, of which one alone can spoil it.
 func worst(servers []*server, of func(*server) doctor.Answer, good, bad doctor.Answer) doctor.Answer {
 	all := good
@@ -27,6 +32,9 @@ func worst(servers []*server, of func(*server) doctor.Answer, good, bad doctor.A
 func (e *exam) redisGuarantees(servers []*server) {
 	flushed := worst(servers, (*server).flushed, doctor.Yes, doctor.No)
 	evicts := worst(servers, (*server).evicts, doctor.No, doctor.Yes)
+	if evicts == doctor.Unsure {
+		e.Doubt(evictionUnknown)
+	}
 	const fenced = "if the last token is lost, tokens restart from the current time"
 	clock := doctor.Guarantee{
 		Fault:     doctor.ClockJump,
@@ -51,7 +59,22 @@ func (e *exam) redisGuarantees(servers []*server) {
 	case doctor.Unsure:
 		durable.Why = "the server does not report whether it flushes grants to disk before responding (REDIS-AOF-FSYNC)"
 	}
+	if e.missesServer() {
+		const why = "a server could not be examined (REDIS-NODES)"
+		e.Doubt(why)
+		if flushed == doctor.Yes {
+			durable = doctor.Cell{Answer: doctor.Unsure, Why: why}
+		}
+	}
 	e.Conclude(table, durable, doctor.Holds("among pawl clients"), doctor.Breaks("one server decides on each lock"))
+}
+
+// missesServer reports whether Sentinel or the cluster knows a server that was not examined.
+func (e *exam) missesServer() bool {
+	if !e.sentinels() && !e.sharded() {
+		return false
+	}
+	return !e.Has(redisNodes, doctor.Pass) || e.Has(redisNodes, doctor.Unknown)
 }
 
 func (e *exam) afterRestart(flushed doctor.Answer) doctor.Cell {
@@ -76,11 +99,11 @@ func (e *exam) afterFailover(servers []*server) (lost, cut doctor.Guarantee) {
 	followed, told := false, true
 	for _, s := range servers {
 		followed = followed || s.info.Number("connected_slaves") > 0
-		told = told && s.info != nil
+		told = told && s.reports("connected_slaves")
 	}
 	automatic := e.sentinels() || e.sharded()
 	if !followed && !automatic {
-		lost.Exclusion, lost.Fencing = doctor.Impossible("no replica can be promoted"), doctor.Impossible("no replica can be promoted")
+		lost.Exclusion, lost.Fencing = doctor.Impossible("no replica is connected"), doctor.Impossible("no replica is connected")
 		lost.Liveness = doctor.Breaks("no replica takes over (REDIS-REPLICAS)")
 		cut.Exclusion = doctor.Holds("one server decides")
 		cut.Liveness = doctor.Holds("for clients that reach the server")
@@ -100,12 +123,16 @@ func (e *exam) afterFailover(servers []*server) (lost, cut doctor.Guarantee) {
 		lost.Liveness = doctor.Breaks("a promoted replica has fewer replicas than its min-replicas-to-write, and rejects all locks (REDIS-REPLICAS)")
 		cut.Liveness = lost.Liveness
 	}
+	if e.noFailover {
+		lost.Liveness = doctor.Breaks("no replica can take over (REDIS-FAILOVER)")
+		cut.Liveness = doctor.Holds("for clients that reach the master")
+	}
 	lost.Exclusion = doctor.Breaks("a promoted replica may lack the latest locks (REDIS-QUARANTINE)")
 	cut.Exclusion = doctor.Breaks("a partitioned master continues to grant locks (REDIS-REPLICAS)")
 	if e.sharded() {
 		cut.Exclusion = doctor.Breaks("a partitioned master grants locks until cluster-node-timeout, and its successor lacks them")
 	} else if e.quarantined() > 0 {
-		lost.Exclusion = doctor.Holds("the new master grants no locks until all earlier leases have expired")
+		lost.Exclusion = doctor.Holds("the new master waits until all earlier leases have expired, unless you fail back to the old one before that")
 		cut.Exclusion = e.whenCut(servers)
 	}
 	return lost, cut
@@ -124,6 +151,9 @@ func (e *exam) whenCut(servers []*server) doctor.Cell {
 		if s.config == nil {
 			return doctor.Cell{Answer: doctor.Unsure, Why: "the server does not report min-replicas-max-lag (REDIS-REPLICAS)"}
 		}
+		if !e.sentinels() && s.required() < half(s.connected()) { // whatever promotes a replica may give it this value
+			return doctor.Breaks(twoMastersGrant)
+		}
 		lag := time.Duration(s.config.Number("min-replicas-max-lag")) * time.Second
 		if need := e.TTL + lag; e.quarantined() < need {
 			return doctor.Breaks(fmt.Sprintf("the old master continues to grant locks for %v, so you need quarantine=%v (REDIS-QUARANTINE)", lag, need))
@@ -140,9 +170,9 @@ func oneMasterGrants(promotions []promotion) doctor.Cell {
 		case p.splits() && p.lowerBound:
 			cell = doctor.Cell{Answer: doctor.Unsure, Why: "a replica does not report min-replicas-to-write (REDIS-REPLICAS)"}
 		case p.splits():
-			return doctor.Breaks("the old and the new master can each keep enough replicas to grant locks (REDIS-REPLICAS)")
+			return doctor.Breaks(twoMastersGrant)
 		case p.replica == nil && cell.Answer == doctor.Yes:
-			cell.Why = "if each replica has the master's min-replicas-to-write, which the doctor can't check from here"
+			cell = doctor.Cell{Answer: doctor.Unsure, Why: "a replica could not be examined (REDIS-REPLICAS)"}
 		}
 	}
 	return cell

@@ -48,7 +48,7 @@ func (e *exam) keys(ctx context.Context, s *server) {
 		e.Found(redisKeys, doctor.Warn, s.name, "find out who created it: "+plain.LockCommand("show", name, e.StoreFlags...), "%s, including %d without a TTL, such as %s", text, len(eternal), plain.Quote(name))
 	case !whole && totalErr == nil && total > 100*maxScanned:
 		e.Found(redisKeys, doctor.Warn, s.name, "use a separate server or database for locks", "%s: pawl ls has to scan all of them", text)
-	case err != nil:
+	case err != nil, scanned == 0:
 		e.Found(redisKeys, doctor.Unknown, s.name, e.grant(missingPermission(err, "+pttl", "~"+e.prefix()+"*")), "%s; can't check whether each lock has a TTL", text)
 	default:
 		e.Found(redisKeys, doctor.Pass, s.name, "", "%s", text)

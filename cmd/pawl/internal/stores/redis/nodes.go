@@ -34,7 +34,9 @@ func (e *exam) reachable(ctx context.Context, servers []*server) ([]*server, err
 		return nil, cmp.Or(append(errs, errors.New("the cluster has no master with slots"))...)
 	}
 	if len(up) == len(servers) {
-		e.Found(redisNodes, doctor.Pass, "", "", "every announced server responds")
+		if !e.Has(redisNodes, doctor.Unknown) {
+			e.Found(redisNodes, doctor.Pass, "", "", "every announced server responds")
+		}
 		return up, nil
 	}
 	who, setting := "Sentinel", "replica-announce-ip"
@@ -69,6 +71,9 @@ func (e *exam) slots(ctx context.Context, s *server) {
 	if err != nil {
 		e.Found(redisSlots, doctor.Unknown, s.name, e.grantIfDenied(err, "+cluster|nodes"), "can't check for migrating slots")
 		return
+	}
+	if strings.Contains(nodes, "slave,fail") { // the cluster does not announce it to clients
+		e.Found(redisNodes, doctor.Unknown, "", "start the replica, or remove it with CLUSTER FORGET", "CLUSTER NODES reports a replica as down, so its settings are unknown")
 	}
 	var moving []string
 	for word := range strings.FieldsSeq(nodes) { // [93->-ID] leaves, and [93-<-ID] arrives

@@ -66,7 +66,9 @@ func (e *exam) quorum(ctx context.Context) error {
 			return nil
 		}
 	}
-	e.wakeups(ctx, up[0].rdb, up[0])
+	for _, s := range up {
+		e.wakeups(ctx, s.rdb, s)
+	}
 	e.answers(ctx, up)
 	e.size(len(nodes), silent)
 	e.independence(ctx, up)
@@ -74,6 +76,15 @@ func (e *exam) quorum(ctx context.Context) error {
 	e.skew(up)
 	e.quorumGuarantees(up)
 	return nil
+}
+
+// passIfAll passes a check that compares the servers, if it has seen all of them.
+func (e *exam) passIfAll(check string, seen int, what string) {
+	if n := len(e.URL.Nodes); seen < n {
+		e.Found(check, doctor.Unknown, "", "start every server, and let the user run INFO, TIME and CONFIG GET", "can't check whether %s: only %d of %d were examined", what, seen, n)
+		return
+	}
+	e.Found(check, doctor.Pass, "", "", "%s", what)
 }
 
 func (e *exam) size(n int, silent []string) {
@@ -131,7 +142,7 @@ func (e *exam) independence(ctx context.Context, up []*server) {
 	case !told:
 		e.Found(quorumIndependence, doctor.Unknown, "", e.grant("+info"), "can't check whether the servers are distinct")
 	default:
-		e.Found(quorumIndependence, doctor.Pass, "", "", "the servers are independent")
+		e.passIfAll(quorumIndependence, len(up), "the servers are independent")
 	}
 	together := false
 	for _, names := range machines {
@@ -141,7 +152,7 @@ func (e *exam) independence(ctx context.Context, up []*server) {
 		}
 	}
 	if !together {
-		e.Found(quorumMachines, doctor.Pass, "", "", "each server has a different address")
+		e.passIfAll(quorumMachines, len(up), "each server has a different address")
 	}
 }
 
@@ -175,8 +186,11 @@ func (e *exam) alike(ctx context.Context, up []*server) {
 			e.Found(quorumSettings, doctor.Warn, "", "CONFIG SET "+name+" to the same value on all servers", "%s differs: %s", name, listed(values))
 		}
 	}
-	configs := map[string][]string{}
+	configs, seen := map[string][]string{}, 0
 	for _, s := range up {
+		if len(s.config) > 0 {
+			seen++
+		}
 		if v, err := s.rdb.Get(ctx, ownPrefix+"quorum:"+e.prefix()).Result(); err == nil {
 			configs[v] = append(configs[v], s.name)
 		}
@@ -185,7 +199,7 @@ func (e *exam) alike(ctx context.Context, up []*server) {
 	case len(configs) > 1:
 		e.Found(quorumSettings, doctor.Fail, "", "give all clients the same servers, spelled identically, and the same quarantine", "the clients of these servers are configured with different quorums: %s", listed(configs))
 	case !differ:
-		e.Found(quorumSettings, doctor.Pass, "", "", "the servers have the same settings")
+		e.passIfAll(quorumSettings, seen, "the servers have the same settings")
 	}
 }
 
@@ -202,10 +216,12 @@ func listed(values map[string][]string) string {
 // skew compares the clocks of the servers with each other.
 func (e *exam) skew(up []*server) {
 	var low, high *server // the clock that is furthest behind, and ahead
+	seen := 0
 	for _, s := range up {
 		if s.clock.Err != nil {
 			continue
 		}
+		seen++
 		if low == nil || s.clock.Off < low.clock.Off {
 			low = s
 		}
@@ -221,12 +237,18 @@ func (e *exam) skew(up []*server) {
 		e.Found(quorumClocks, doctor.Fail, "", "synchronise the clocks, for example with chrony", "the clock of %s is %s ahead of that of %s: servers that are more than %v from the others have no vote", high.name, plain.Duration(d), low.name, doctor.MaxOffset)
 		return
 	}
-	e.Found(quorumClocks, doctor.Pass, "", "", "the clocks of the servers are within %v of each other", doctor.MaxOffset)
+	e.passIfAll(quorumClocks, seen, fmt.Sprintf("the clocks of the servers are within %v of each other", doctor.MaxOffset))
 }
 
 // quorumGuarantees says what a majority keeps.
 func (e *exam) quorumGuarantees(up []*server) {
 	flushed := worst(up, (*server).flushed, doctor.Yes, doctor.No)
+	if flushed == doctor.Yes && len(up) < len(e.URL.Nodes) {
+		flushed = doctor.Unsure
+	}
+	if e.Has(redisEviction, doctor.Unknown) {
+		e.Doubt(evictionUnknown)
+	}
 	restart := e.afterRestart(flushed)
 	if restart.Answer == doctor.No {
 		restart.Why = "a server that has lost its data votes again, which can create a second majority (REDIS-AOF, REDIS-QUARANTINE)"

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
@@ -17,7 +18,7 @@ func (e *exam) replicas(s *server) {
 	n, required := s.connected(), s.required()
 	count := plain.Count(int(n), "replica", "replicas")
 	switch {
-	case s.info == nil:
+	case !s.reports("connected_slaves"):
 		e.hidden(redisReplicas, s, "the number of replicas", "+info")
 	case s.info["role"] == "slave":
 	case s.six() && (required > 0 || n > 0):
@@ -25,7 +26,7 @@ func (e *exam) replicas(s *server) {
 	case s.info.Number("min_slaves_good_slaves") < required:
 		e.Found(redisReplicas, doctor.Fail, s.name, "start the replicas or, unless one of them has been promoted, CONFIG SET min-replicas-to-write 0", "min-replicas-to-write requires more replicas than are available: the server rejects all locks")
 	case n == 0:
-		e.Found(redisReplicas, doctor.Pass, s.name, "", "no replicas, so no failover can lose locks")
+		e.Found(redisReplicas, doctor.Pass, s.name, "", "no replica is connected")
 	case required >= n:
 		e.Found(redisReplicas, doctor.Warn, s.name, e.replicaAdvice(n), "min-replicas-to-write requires every replica: if one fails, the server rejects all locks")
 	case e.sharded():
@@ -116,7 +117,7 @@ func (e *exam) possiblePromotions(servers []*server) (all []promotion) {
 }
 
 func (e *exam) replicasOf(master *server, servers []*server) (replicas []*server) {
-	for _, s := range servers {
+	for _, s := range slices.Concat(servers, master.unannounced) {
 		sameShard := !e.sharded() || s.info["master_replid"] == master.info["master_replid"]
 		if s.replica && s.info["role"] == "slave" && sameShard {
 			replicas = append(replicas, s)

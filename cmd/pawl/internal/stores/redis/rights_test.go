@@ -34,7 +34,7 @@ func TestRedis6IsExaminedWithoutAWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer rdb.Close()
-		e := &exam{&doctor.Exam{URL: u, Report: new(doctor.Report)}}
+		e := &exam{Exam: &doctor.Exam{URL: u, Report: new(doctor.Report)}}
 		e.inspect(t.Context(), &server{rdb: rdb.(*goredis.Client)})
 		got := ""
 		for _, f := range e.Report.Findings {

@@ -42,8 +42,11 @@ func (e *exam) connect(ctx context.Context) (client goredis.UniversalClient, ser
 		return nil, nil, explain(ctx, client, err)
 	}
 	if e.sentinels() {
-		more, err := e.successors(ctx)
-		if err == nil && len(more) > 0 {
+		if e.monitors, err = e.askSentinels(ctx); err != nil {
+			return nil, nil, err
+		}
+		more := e.announcedReplicas()
+		if len(more) > 0 {
 			servers[0].name = "the master"
 		}
 		servers = append(servers, more...)
@@ -98,80 +101,27 @@ func (e *exam) sentinels() bool {
 	return e.URL.Kind().Name == "redis+sentinel"
 }
 
-// successors returns the replicas that the sentinels could promote, and judges the
-// sentinels themselves.
-func (e *exam) successors(ctx context.Context) ([]*server, error) {
-	clients, err := dialSentinels(e.URL)
+// dialServer returns a replica at addr with the master's credentials, or nil if addr is invalid.
+func (e *exam) dialServer(addr string) *server {
+	host, portText, _ := net.SplitHostPort(addr)
+	port, err := strconv.Atoi(portText)
+	if err != nil || port == 0 {
+		return nil
+	}
+	t := *e.URL
+	t.Scheme, t.Hosts = "redis", append([]storeurl.Host{{Name: host, Port: port}}, e.URL.Hosts...) // its certificate may have their names
+	if e.URL.Secure() {
+		t.Scheme = "rediss"
+	}
+	client, err := dial(&t)
 	if err != nil {
-		return nil, err
+		return nil
 	}
-	var found []*server
-	var silent, doubts, missing []string
-	asked := false
-	for i, s := range clients {
-		defer s.Close()
-		name := e.URL.Hosts[i].Addr()
-		replicas, err := s.Replicas(ctx, e.URL.Path).Result()
-		if aclDenied(err) {
-			missing = append(missing, "+sentinel|replicas")
-		} else if err != nil {
-			silent = append(silent, name+" ("+err.Error()+")")
-			continue
-		}
-		if !asked && err == nil {
-			asked = true
-			found = e.dialReplicas(replicas)
-		}
-		if err := s.CkQuorum(ctx, e.URL.Path).Err(); aclDenied(err) {
-			missing = append(missing, "+sentinel|ckquorum")
-		} else if err != nil {
-			doubts = append(doubts, err.Error())
-		}
-	}
-	n := len(clients)
-	switch {
-	case len(doubts) > 0:
-		e.Found(redisFailover, doctor.Fail, "", "start the sentinels that are down, and run at least three on separate machines", "no failover is possible: %s", doubts[0])
-	case asked && len(found) == 0:
-		e.Found(redisFailover, doctor.Fail, "", "REPLICAOF MASTER PORT on another server", "there is no replica that could take over")
-	case len(silent) > 0:
-		e.Found(redisFailover, doctor.Warn, "", "start the sentinel, or remove it from the URL", "not every sentinel responds: %s", strings.Join(silent, ", "))
-	case n < 3:
-		e.Found(redisFailover, doctor.Warn, "", "list at least three sentinels, on separate machines", "the URL lists only %s: if none is reachable, clients can't find the master", plain.Count(n, "sentinel", "sentinels"))
-	case len(missing) > 0:
-		slices.Sort(missing)
-		do := grantTo(e.URL.Get("sentinel_username"), strings.Join(slices.Compact(missing), " "))
-		e.Found(redisFailover, doctor.Unknown, "", "on each sentinel: "+do, "can't check whether a failover is possible: permission denied")
-	default:
-		e.Found(redisFailover, doctor.Pass, "", "", "%d sentinels agree, and %s could take over", n, plain.Count(len(found), "replica", "replicas"))
-	}
-	return found, nil
+	e.Owned = append(e.Owned, client)
+	return &server{name: addr, rdb: client.(*goredis.Client), replica: true}
 }
 
-// dialReplicas connects to those that are up, with what is used for the master.
-func (e *exam) dialReplicas(list []map[string]string) (found []*server) {
-	for _, r := range list {
-		port, err := strconv.Atoi(r["port"])
-		if err != nil || strings.Contains(r["flags"], "down") {
-			continue
-		}
-		t := *e.URL
-		t.Scheme, t.Hosts = "redis", append([]storeurl.Host{{Name: r["ip"], Port: port}}, e.URL.Hosts...) // its certificate may have their names
-		if e.URL.Secure() {
-			t.Scheme = "rediss"
-		}
-		client, err := dial(&t)
-		if err != nil {
-			continue
-		}
-		e.Owned = append(e.Owned, client)
-		found = append(found, &server{name: net.JoinHostPort(r["ip"], r["port"]), rdb: client.(*goredis.Client), replica: true})
-	}
-	return found
-}
-
-// failover judges who takes over where there are no sentinels, which are asked by
-// themselves.
+// failover judges who takes over when a master dies.
 func (e *exam) failover(ctx context.Context, servers []*server) {
 	if e.sharded() {
 		e.clusterFailover(ctx, servers)
@@ -180,13 +130,14 @@ func (e *exam) failover(ctx context.Context, servers []*server) {
 	s := servers[0]
 	switch n := s.info.Number("connected_slaves"); {
 	case e.sentinels():
-	case s.info == nil:
+		e.sentinelFailover(ctx, servers)
+	case !s.reports("connected_slaves"):
 		e.hidden(redisFailover, s, "whether there are replicas", "+info")
 	case n > 0:
 		e.Found(redisFailover, doctor.Warn, s.name, "use redis+sentinel://SENTINELS/MASTER, or an address that always points to the current master",
-			"%s could take over, but this URL points to a single server", plain.Count(int(n), "replica", "replicas"))
+			"%s connected, but this URL points to a single server", plain.Count(int(n), "replica is", "replicas are"))
 	default:
-		e.Found(redisFailover, doctor.Pass, s.name, "", "no failover is configured")
+		e.Found(redisFailover, doctor.Pass, s.name, "", "no replica is connected")
 	}
 }
 
@@ -199,13 +150,16 @@ func (e *exam) clusterFailover(ctx context.Context, servers []*server) {
 		return
 	}
 	var alone []string
+	var hiding *server
 	masters := 0
 	for _, s := range servers {
 		if s.replica {
 			continue
 		}
 		masters++
-		if s.info != nil && s.info.Number("connected_slaves") == 0 {
+		if s.info == nil {
+			hiding = s
+		} else if s.connected() == 0 {
 			alone = append(alone, s.name)
 		}
 	}
@@ -216,6 +170,8 @@ func (e *exam) clusterFailover(ctx context.Context, servers []*server) {
 		e.Found(redisFailover, doctor.Warn, "", "add masters until there are three, and move slots to them", "%s can't agree on a failover: at least three are needed", plain.Count(masters, "master", "masters"))
 	case len(alone) > 0:
 		e.Found(redisFailover, doctor.Warn, "", "give each master a replica", "no replica can take over for %s", strings.Join(alone, ", "))
+	case hiding != nil:
+		e.hidden(redisFailover, hiding, "whether there are replicas", "+info")
 	default:
 		e.Found(redisFailover, doctor.Pass, "", "", "each of %d masters has a replica", masters)
 	}

@@ -69,7 +69,7 @@ func (s *server) evicts() doctor.Answer {
 }
 
 func (e *exam) memoryLeft(s *server) {
-	if s.info == nil {
+	if !s.reports("maxmemory") {
 		e.hidden(redisMemory, s, "memory usage", "+info")
 		return
 	}
@@ -168,9 +168,9 @@ func (s *server) flushed() doctor.Answer {
 
 func (e *exam) snapshots(s *server) {
 	switch status := s.info["rdb_last_bgsave_status"]; {
-	case s.info == nil:
+	case status == "":
 		e.hidden(redisRDB, s, "whether snapshots succeed", "+info")
-	case status == "ok" || status == "":
+	case status == "ok":
 		e.Found(redisRDB, doctor.Pass, s.name, "", "the last snapshot succeeded, or there was none")
 	case s.config["stop-writes-on-bgsave-error"] == "no" || s.config["save"] == "" && s.config != nil:
 		e.Found(redisRDB, doctor.Warn, s.name, "see the server's log, then BGSAVE", "the last snapshot failed")
@@ -186,7 +186,7 @@ func (e *exam) scripts(s *server) {
 	kept, evicted := s.info.Number("number_of_cached_scripts"), s.info.Number("evicted_scripts")
 	const do = "make applications pass values as script arguments, then run SCRIPT FLUSH and CONFIG RESETSTAT"
 	switch {
-	case s.info == nil:
+	case !s.reports("number_of_cached_scripts"):
 		e.hidden(redisScriptCache, s, "the number of scripts", "+info")
 	case evicted > tooManyScripts/2:
 		e.Found(redisScriptCache, doctor.Warn, s.name, do, "applications have sent so many scripts that the server has evicted %d, so pawl may have to resend its own", evicted)

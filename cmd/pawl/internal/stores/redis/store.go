@@ -38,10 +38,14 @@ func Store() doctor.Store {
 const wrongPasswordAdvice = "check the user name in the URL, and the password, which comes from the first of " +
 	"--password-file, --password-command, the URL, PAWL_PASSWORD and REDISCLI_AUTH"
 
-type exam struct{ *doctor.Exam }
+type exam struct {
+	*doctor.Exam
+	monitors   []*sentinel // those in the URL first
+	noFailover bool        // the sentinels can't replace the master
+}
 
 func examine(ctx context.Context, of *doctor.Exam) error {
-	e := &exam{of}
+	e := &exam{Exam: of}
 	quiet()
 	if len(e.URL.Nodes) > 0 {
 		return e.quorum(ctx)
@@ -58,22 +62,6 @@ func (e *exam) allowsEviction() bool { return e.URL.Get("allow_eviction") == "tr
 // dial returns the client that the opener makes for u.
 func dial(u *storeurl.URL) (goredis.UniversalClient, error) {
 	return opening.Client[goredis.UniversalClient](adapter.Opener(), u)
-}
-
-// dialSentinels returns a client of each sentinel that u names, in that order.
-func dialSentinels(u *storeurl.URL) ([]*goredis.SentinelClient, error) {
-	config, err := opening.TLSConfig(u)
-	if err != nil {
-		return nil, err
-	}
-	var clients []*goredis.SentinelClient
-	for _, h := range u.Hosts {
-		clients = append(clients, goredis.NewSentinelClient(&goredis.Options{
-			Addr: h.Addr(), Username: u.Get("sentinel_username"), Password: u.Get("sentinel_password"), TLSConfig: config,
-			DialTimeout: opening.DialTimeout, DialerRetries: 1, MaxRetries: -1, ContextTimeoutEnabled: true, DisableIdentity: true,
-		}))
-	}
-	return clients, nil
 }
 
 // quiet stops the log of go-redis. Errors are returned anyway, and standard error is for the user.

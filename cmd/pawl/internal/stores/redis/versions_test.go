@@ -20,7 +20,7 @@ func TestVersions(t *testing.T) {
 		{"10.1.0", doctor.Pass, func(e *exam, v string) { e.version(&server{hello: doctor.Fields{"version": v}}) }},
 		{"", doctor.Unknown, func(e *exam, v string) { e.version(new(server)) }},
 	} {
-		e := &exam{&doctor.Exam{URL: new(storeurl.URL), Report: new(doctor.Report)}}
+		e := &exam{Exam: &doctor.Exam{URL: new(storeurl.URL), Report: new(doctor.Report)}}
 		test.judge(e, test.version)
 		if f := e.Report.Findings; len(f) != 1 || f[0].Status != test.want {
 			t.Errorf("version %q: got %+v, want %s", test.version, f, test.want)

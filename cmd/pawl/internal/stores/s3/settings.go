@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 	"encoding/xml"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -26,6 +27,11 @@ func (e *exam) setting(ctx context.Context, check, name, action, element string,
 		e.Found(check, doctor.Unknown, "", "allow "+action+" on the bucket, if you want this check", "the server denies %s", action)
 	case err != nil:
 		e.Found(check, doctor.Unknown, "", "", "can't read this bucket setting: %v", err)
+	}
+	answer, _ := errors.AsType[*s3api.Error](err)
+	unsupported := answer != nil && answer.Code == "NotImplemented"
+	if err != nil && !unsupported && check == s3Lifecycle {
+		e.Doubt("the lifecycle rules are unknown, and one could delete held locks (S3-LIFECYCLE)")
 	}
 	return err == nil
 }

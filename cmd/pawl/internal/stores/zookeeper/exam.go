@@ -31,6 +31,7 @@ func (e *exam) zooKeeper(ctx context.Context) error {
 		if a.err != nil {
 			first = cmp.Or(first, a.err)
 			e.Found(zooKeeperEnsemble, doctor.Warn, name, "start the server, or remove it from the URL", "a server does not respond")
+			e.Doubt("a server that does not respond may belong to a second ensemble (ZOOKEEPER-ENSEMBLE)")
 			continue
 		}
 		facts := doctor.ParseFields(a.text)
@@ -54,14 +55,23 @@ func (e *exam) zooKeeper(ctx context.Context) error {
 		if same, err := e.server(answered[0]).SameEnsemble(ctx, e.server(other), digest); err == nil && !same {
 			e.TwoStores(zooKeeperEnsemble, "list only the servers of one ensemble", "%s and %s belong to two ensembles, and each would grant the same lock", answered[0], other)
 			return nil
+		} else if err != nil {
+			e.NotCompared(zooKeeperEnsemble, other)
 		}
 	}
-	e.ensemble(len(answered), modes)
 	e.sessions(ctx, answered)
-	if err := e.nodes(ctx, answered); err != nil {
+	voters, err := e.nodes(ctx, answered)
+	if err != nil {
 		return err
 	}
-	e.zooKeeperGuarantees(modes["standalone"] > 0)
+	if modes["standalone"] > 0 {
+		voters = 1
+	}
+	if seen := modes["leader"] + modes["follower"]; voters == 0 && seen >= 3 {
+		voters = seen
+	}
+	e.ensemble(len(answered), voters, modes)
+	e.zooKeeperGuarantees(voters)
 	return nil
 }
 
@@ -109,13 +119,17 @@ func (e *exam) zooKeeperVersion(server, version string) {
 	}
 }
 
-func (e *exam) ensemble(servers int, modes map[string]int) {
+func (e *exam) ensemble(servers, voters int, modes map[string]int) {
 	serving := modes["standalone"] + modes["leader"] + modes["follower"] + modes["observer"]
 	switch {
 	case modes["standalone"] > 0:
 		e.Found(zooKeeperEnsemble, doctor.Warn, "", "run three servers", "there is only one server: while it is down, locks can't be acquired or renewed")
 	case serving == 0 && modes[""] == servers:
 		e.Found(zooKeeperEnsemble, doctor.Fail, "", "start the other servers", "no server is serving requests: there is no majority")
+	case voters == 0:
+		e.Found(zooKeeperEnsemble, doctor.Unknown, "", "list all servers in the URL, or let the user read /zookeeper/config", "can't count the servers that vote")
+	case voters < 3:
+		e.Found(zooKeeperEnsemble, doctor.Warn, "", "run three servers that are not observers", "only %s: a single failure stops clients from acquiring and renewing locks", plain.Count(voters, "server votes", "servers vote"))
 	case servers == 1 || len(e.URL.Hosts) < 3:
 		e.Found(zooKeeperEnsemble, doctor.Warn, "", "list all servers in the URL", "the URL lists only %s of an ensemble, so locks depend on the listed ones", plain.Count(len(e.URL.Hosts), "server", "servers"))
 	default:
@@ -124,13 +138,13 @@ func (e *exam) ensemble(servers int, modes map[string]int) {
 }
 
 // nodes looks at the rights to the root of the locks, or to the node below which it
-// would be made, and measures how fast answers come.
-func (e *exam) nodes(ctx context.Context, addrs []string) error {
+// would be made, and measures how fast answers come. It returns the result of countVoters.
+func (e *exam) nodes(ctx context.Context, addrs []string) (voters int, err error) {
 	conn, events, err := zk.Connect(addrs, 10*doctor.Patience, zk.WithLogger(silence{}), zk.WithLogInfo(false),
 		zk.WithHostProvider(&hostsByName{addrs: addrs}),
 		zk.WithDialer(func(_, addr string, _ time.Duration) (net.Conn, error) { return e.dial(ctx, addr) }))
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, conn.Close)() // requests take no context, and can hang after a failed write
@@ -141,18 +155,29 @@ func (e *exam) nodes(ctx context.Context, addrs []string) error {
 	password := e.URL.Password
 	if e.URL.Refresh != nil {
 		if password, err = e.URL.Refresh(); err != nil {
-			return err
+			return 0, err
 		}
 	}
 	if e.URL.User != "" {
 		if err := conn.AddAuth("digest", []byte(e.URL.User+":"+password)); err != nil {
-			return err
+			return 0, err
 		}
 	}
 	e.nodeRights(conn)
 	e.keys(conn)
 	e.Timed(ctx, func(context.Context) error { _, _, err := conn.Exists("/"); return err })
-	return nil
+	config, _, _ := conn.Get("/zookeeper/config") // empty if it is denied
+	return countVoters(string(config)), nil
+}
+
+// countVoters counts the servers in an ensemble's configuration that are not observers.
+func countVoters(config string) (n int) {
+	for line := range strings.Lines(config) {
+		if strings.HasPrefix(line, "server.") && !strings.Contains(line, ":observer") {
+			n++
+		}
+	}
+	return n
 }
 
 const manyNodes = 20_000
@@ -196,7 +221,7 @@ func (h *hostsByName) Next() (server string, retryStart bool) {
 // Connected implements zk.HostProvider.
 func (*hostsByName) Connected() {}
 
-func (e *exam) zooKeeperGuarantees(alone bool) {
+func (e *exam) zooKeeperGuarantees(voters int) {
 	table := [4]doctor.Guarantee{
 		{Fault: doctor.ClockJump, Exclusion: doctor.Holds("sessions expire by monotonic clocks"), Fencing: doctor.Holds("a token is a transaction ID"), Liveness: doctor.Holds("")},
 		{Fault: doctor.Restart, Exclusion: doctor.Holds("a majority has each grant on disk"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("when a majority is back")},
@@ -204,8 +229,11 @@ func (e *exam) zooKeeperGuarantees(alone bool) {
 		{Fault: doctor.Partition, Exclusion: doctor.Holds("a minority can't grant locks"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("for clients that reach the majority")},
 	}
 	majority := doctor.Holds("a majority of the servers decides")
-	if alone {
-		majority = doctor.Breaks("a standalone server can't tolerate a failure (ZOOKEEPER-ENSEMBLE)")
+	if voters == 0 {
+		majority = doctor.Cell{Answer: doctor.Unsure, Why: "the number of servers is unknown (ZOOKEEPER-ENSEMBLE)"}
+		table[2].Liveness = majority
+	} else if voters < 3 {
+		majority = doctor.Breaks("fewer than three voting servers can't tolerate a failure (ZOOKEEPER-ENSEMBLE)")
 		table[2] = doctor.Guarantee{Fault: doctor.Failover, Exclusion: doctor.Impossible("no server takes over"), Fencing: doctor.Impossible("no server takes over"), Liveness: majority}
 	}
 	e.Conclude(table, doctor.Holds("a majority has each grant on disk before the server responds"), doctor.Holds("in order of arrival"), majority)

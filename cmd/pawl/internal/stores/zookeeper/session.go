@@ -24,7 +24,8 @@ func (e *exam) sessions(ctx context.Context, addrs []string) {
 	tick, session := cmp.Or(opening.Duration(e.URL, "tick"), defaultTick), cmp.Or(opening.Duration(e.URL, "session"), defaultSession)
 	var least, most time.Duration
 	err := errors.New("no server responds")
-	for _, addr := range addrs {
+	var addr string
+	for _, addr = range addrs {
 		if least, err = e.server(addr).Agree(ctx, time.Millisecond); err == nil {
 			most, err = e.server(addr).Agree(ctx, math.MaxInt32*time.Millisecond)
 		}
@@ -42,7 +43,7 @@ func (e *exam) sessions(ctx context.Context, addrs []string) {
 	need := ((e.TTL+tick)*5/4 + time.Second - 1).Truncate(time.Second)
 	switch longest := agreed*4/5 - tick; {
 	case e.TTL <= longest:
-		e.Found(zooKeeperSession, doctor.Pass, "", "", "the session timeout is %v, which is enough for a TTL of %v", agreed, longest)
+		e.Found(zooKeeperSession, doctor.Pass, "", "", "the session timeout on %s is %v, which is enough for a TTL of %v", addr, agreed, longest)
 	case need <= most:
 		e.Found(zooKeeperSession, doctor.Fail, "", "add session="+need.String()+" to the URL", "the session timeout is %v, so the maximum TTL is %v, not %v", agreed, longest, e.TTL)
 	default:
@@ -64,6 +65,6 @@ func (e *exam) ticks(ctx context.Context, addr string, ours, least, most time.Du
 	case theirs > ours:
 		e.Found(zooKeeperTick, doctor.Fail, "", "add tick="+theirs.String()+" to the URL", "tickTime is %v, but this URL assumes %v: a lease may be shorter than its TTL", theirs, ours)
 	default:
-		e.Found(zooKeeperTick, doctor.Pass, "", "", "tickTime is %v, and pawl assumes %v", theirs, ours)
+		e.Found(zooKeeperTick, doctor.Pass, "", "", "tickTime on %s is %v, and pawl assumes %v", addr, theirs, ours)
 	}
 }
