@@ -31,7 +31,11 @@ SET_TIMEOUTS = text(f"""SELECT set_config(name, '{TTL_SECONDS * 1000 / 2:.0f}ms'
 
 # One client per process. It is never closed, because your tests may run lifespan repeatedly.
 locks = pawlock.Client(REDIS_URL, observer=PrometheusObserver())
-engine = create_async_engine(make_url(os.environ["DATABASE_URL"]).set(drivername="postgresql+asyncpg"))
+# READ COMMITTED suffices, because the fence serializes the transactions of one key.
+engine = create_async_engine(
+    make_url(os.environ["DATABASE_URL"]).set(drivername="postgresql+asyncpg"),
+    isolation_level="READ COMMITTED",
+)
 sessions = async_sessionmaker(engine, expire_on_commit=False)
 reporting = asyncio.Lock()  # lets the shutdown wait for a report in progress
 
@@ -93,7 +97,7 @@ async def increment(id: CounterId) -> dict[str, int]:
 @asynccontextmanager
 async def fenced(key: str) -> AsyncIterator[AsyncSession]:
     # Lock, begin, fence, read, write, commit, release. The session is new, so it has no cached objects.
-    lock = locks.mutex(key, wait=WAIT_SECONDS, ttl=TTL_SECONDS)
+    lock = locks.mutex(key, wait=WAIT_SECONDS, ttl=TTL_SECONDS, max_hold=2 * TTL_SECONDS)
     committed = False
     try:
         async with lock as lease, sessions() as session:

@@ -8,7 +8,6 @@ require (
 	github.com/pawlock/pawl/metrics/pawlprom v0.0.0
 	github.com/pawlock/pawl/redis/goredis v0.0.0
 	github.com/prometheus/client_golang v1.25.0
-	github.com/redis/go-redis/v9 v9.24.1
 )
 
 require (
@@ -21,6 +20,7 @@ require (
 	github.com/prometheus/client_model v0.6.3 // indirect
 	github.com/prometheus/common v0.72.0 // indirect
 	github.com/prometheus/procfs v0.23.0 // indirect
+	github.com/redis/go-redis/v9 v9.24.1 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
 	golang.org/x/sync v0.25.0 // indirect
 	golang.org/x/sys v0.51.0 // indirect
@@ -28,7 +28,8 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 )
 
-// In your own copy, point these at your clone of pawl.
+// In your own copy, point these at your clone of pawl. To use "go get" instead, first delete
+// this block and the pawlock lines under "require".
 replace (
 	github.com/pawlock/pawl => ../..
 	github.com/pawlock/pawl/metrics/pawlprom => ../../metrics/pawlprom

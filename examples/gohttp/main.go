@@ -20,13 +20,13 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
-	"github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/fence"
 	"github.com/pawlock/pawl/fence/fencesql"
 	"github.com/pawlock/pawl/metrics/pawlprom"
 	"github.com/pawlock/pawl/redis/goredis"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 var wait, ttl, reportInterval = seconds("WAIT_SECONDS", "20"), seconds("TTL_SECONDS", "30"), seconds("REPORT_SECONDS", "10")
@@ -45,23 +45,19 @@ func main() {
 	stopping, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	db := must(pgxpool.New(stopping, os.Getenv("DATABASE_URL")))
 	defer db.Close()
-	rdb := redis.NewClient(must(redis.ParseURL(cmp.Or(os.Getenv("REDIS_URL"), "redis://localhost:6379"))))
-	defer rdb.Close()
+	store := must(storeurl.Open(cmp.Or(os.Getenv("REDIS_URL"), "redis://localhost:6379"), goredis.Opener()))
+	defer store.Close()
 	metrics := pawlprom.New(nil)
 	prometheus.MustRegister(metrics)
-	locks := must(pawl.New(metrics.Backend(goredis.New(rdb)), &pawl.Options{Wait: time.Minute, Observer: metrics.Observer(nil)}))
+	locks := must(pawl.New(metrics.Backend(store), &pawl.Options{TTL: ttl, Observer: metrics.Observer(nil)}))
 	defer locks.Close() // releases all locks, so it must come after Shutdown
 	s := service{locks, db}
 
-	// Use migrations in a real service. The lock keeps processes from creating the tables concurrently.
-	if err := locks.Mutex("schema").Do(stopping, func(ctx context.Context, _ *pawl.Lease) error {
-		_, err := db.Exec(ctx, fencesql.Migration(fencesql.PostgreSQL)+`
-			CREATE TABLE IF NOT EXISTS counter (id int PRIMARY KEY, value int NOT NULL);
-			CREATE TABLE IF NOT EXISTS report (id serial PRIMARY KEY, counters int NOT NULL)`)
-		return err
-	}); err != nil {
-		log.Fatal(err)
-	}
+	// Use migrations in a real service. The advisory lock keeps processes from creating the tables
+	// concurrently. It is PostgreSQL's own, so the service also starts while Redis is in quarantine.
+	must(db.Exec(stopping, "SELECT pg_advisory_xact_lock(hashtext('schema'));"+fencesql.Migration(fencesql.PostgreSQL)+`
+		CREATE TABLE IF NOT EXISTS counter (id int PRIMARY KEY, value int NOT NULL);
+		CREATE TABLE IF NOT EXISTS report (id serial PRIMARY KEY, counters int NOT NULL)`))
 
 	http.HandleFunc("POST /counters/{id}/increment", s.increment)
 	http.Handle("GET /metrics", promhttp.Handler())
@@ -112,7 +108,7 @@ func (s service) increment(w http.ResponseWriter, r *http.Request) {
 
 // fenced keeps the order: lock, begin, fence, read, write, commit, release. It returns nil if the commit succeeded.
 func (s service) fenced(ctx context.Context, key string, work func(context.Context, pgx.Tx) error) (err error) {
-	lock := s.locks.With(pawl.Options{Wait: wait, TTL: ttl, MaxHold: 2 * ttl}).Mutex(key) // MaxHold limits hung work
+	lock := s.locks.With(pawl.Options{Wait: wait, MaxHold: 2 * ttl}).Mutex(key) // MaxHold limits hung work
 	acquire := lock.Acquire
 	if wait == 0 {
 		acquire = lock.TryAcquire
@@ -129,7 +125,8 @@ func (s service) fenced(ctx context.Context, key string, work func(context.Conte
 	}()
 
 	ctx = lease.Context(context.WithoutCancel(ctx)) // cancelled if the lock is lost, but not if the caller hangs up
-	tx, err := s.db.BeginTx(ctx, pgx.TxOptions{BeginQuery: "BEGIN; " + setTimeouts})
+	// READ COMMITTED suffices, because the fence serializes the transactions of one key.
+	tx, err := s.db.BeginTx(ctx, pgx.TxOptions{BeginQuery: "BEGIN ISOLATION LEVEL READ COMMITTED; " + setTimeouts})
 	if err != nil {
 		return err
 	}

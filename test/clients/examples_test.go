@@ -22,7 +22,15 @@ func TestTheGoExample(t *testing.T) {
 	t.Run("features", func(t *testing.T) { testExample(t, e) })
 	testFaults(t, e)
 	t.Run("cancellation", func(t *testing.T) { testLossCancelsTheStatement(t, e) })
+	t.Run("quarantine", func(t *testing.T) { testStartDuringAQuarantine(t, e) })
 	t.Run("start page", func(t *testing.T) { testGoStartPage(t, e) })
+}
+
+func testStartDuringAQuarantine(t *testing.T, e example) {
+	s := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Sentinels: 1, Steady: true})
+	service := e.deploy(t).start("REDIS_URL="+s.URL()+"?quarantine=1h&prefix=mutex:", "WAIT_SECONDS=1")
+	wantResponse(t, service.increment(1), e.stale)
+	polltest.Until(t, "the prefix is in quarantine", func() bool { return s.Servers[0].Do("EXISTS", "pawl.node:mutex:") == int64(1) })
 }
 
 func TestTheFastAPIExample(t *testing.T) {
@@ -89,8 +97,15 @@ func testNestJSMistakes(t *testing.T, e example) {
 // testExample tests two processes of the unchanged service. The first one installs it.
 func testExample(t *testing.T, e example) {
 	d := e.deploy(t)
+	_, err := d.db.Exec(`DO $$ BEGIN
+		EXECUTE format('ALTER DATABASE %I SET default_transaction_isolation = serializable', current_database());
+	END $$`)
+	must(t, err)
 	late := startLateWriter(d)
 	a, b := late.service, d.start()
+	// The services must not inherit the database's isolation level.
+	_, err = d.db.Exec("ALTER TABLE counter ADD CHECK (value = 0 OR current_setting('transaction_isolation') = 'read committed')")
+	must(t, err)
 
 	if got := incrementConcurrently(d, "increment", 1, a, b); got != requests {
 		t.Errorf("got %d of %d updates", got, requests)

@@ -52,8 +52,9 @@ class AppController {
   // Lock, begin, fence, read, write, commit, release. work must use only the transaction's manager.
   private fenced<T>(key: string, work: (manager: EntityManager) => Promise<T>): Promise<T> {
     let committed: { result: T } | undefined;
-    return this.locks.mutex(key, { waitMs: WAIT_MS, ttlMs: TTL_MS }).run(async (lease) => {
-      const result = await this.db.transaction(async (manager) => {
+    return this.locks.mutex(key, { waitMs: WAIT_MS, ttlMs: TTL_MS, maxHoldMs: 2 * TTL_MS }).run(async (lease) => {
+      // READ COMMITTED suffices, because the fence serializes the transactions of one key.
+      const result = await this.db.transaction("READ COMMITTED", async (manager) => {
         await manager.query(SET_TIMEOUTS);
         await lease.fence(manager, "postgres");
         return work(manager);
@@ -98,20 +99,25 @@ class LockErrorFilter implements ExceptionFilter {
   }
 }
 
+// ioredis would ignore pawl's own parameters and schemes. Such a URL goes to pawl, and needs its binary.
+const isStoreUrl = /^\w+[+-]|[?&](quarantine|prefix|retention|allow_eviction)=/.test(REDIS_URL);
+const redis = isStoreUrl ? undefined : new Redis(REDIS_URL);
+
+function createClient(): Client {
+  const options = { observer: prometheusObserver(promClient) };
+  return redis ? new Client(redis, options) : new Client(REDIS_URL, options);
+}
+
 @Module({
   imports: [
     TypeOrmModule.forRoot({ type: "postgres", url: process.env.DATABASE_URL, entities: [Counter, Report] }),
     ScheduleModule.forRoot(),
   ],
   controllers: [AppController],
-  providers: [
-    Reports,
-    { provide: Redis, useFactory: () => new Redis(REDIS_URL) },
-    { provide: Client, inject: [Redis], useFactory: (redis: Redis) => new Client(redis, { observer: prometheusObserver(promClient) }) },
-  ],
+  providers: [Reports, { provide: Client, useFactory: createClient }],
 })
 class AppModule implements OnModuleInit, OnApplicationShutdown {
-  constructor(private readonly locks: Client, private readonly redis: Redis, private readonly db: DataSource) {}
+  constructor(private readonly locks: Client, private readonly db: DataSource) {}
 
   // Use migrations in a real service. The lock keeps workers from creating the tables concurrently.
   async onModuleInit(): Promise<void> {
@@ -124,7 +130,7 @@ class AppModule implements OnModuleInit, OnApplicationShutdown {
   // Requests in flight have finished by now. In onModuleDestroy, close would take their locks away.
   async onApplicationShutdown(): Promise<void> {
     await this.locks.close();
-    this.redis.disconnect();
+    redis?.disconnect();
   }
 }
 
