@@ -20,9 +20,9 @@ func doctorMutants() []mutant {
 		in("database/standbys.go", "too few synchronous standbys", "matches >= l.needed", "matches >= 1", standbys),
 		in("database/standbys.go", "an idle slot", `if idleSlot != "" {`, "if false {", standbys),
 		in("database/standbys.go", "a standby that is cut off", "standby && !replicates", "standby && !replicates && false", standbys),
-		in("database/exam.go", "a semi-synchronous replica", "case logs && waits:", "case false:", "TestMariaDB$"),
+		in("database/exam.go", "a semi-synchronous replica", "case logs && waits:", "case false:", "TestMariaDB"),
 		in("file/exam.go", "tmpfs", "if doctor.InMemory(dir) {", "if false {", "TestTmpfsIsNotDurable"),
-		in("etcd/exam.go", "an unlisted etcd member", "!slices.Contains(seen, m.ID)", "false", "TestEtcd$"),
+		in("etcd/exam.go", "an unlisted etcd member", "!slices.Contains(seen, m.ID)", "false", "TestEtcd"),
 		{"unseen: two ZooKeeper servers", stores + "zookeeper/exam.go", []change{{"else if voters < 3", "else if voters < 2"}}, suite{stores + "zookeeper", "TestQuorumNeedsThreeVoters"}},
 	}
 }
