@@ -9,8 +9,10 @@ func nodeMemoryMutants() []mutant {
 		return by("TestTheNodePackage/memory-parity.test.mjs", name, file, old, new)
 	}
 	return []mutant{
-		in("a try overtakes a waiter", "line.ts", "firstWaiter && firstWaiter.id !== id", `firstWaiter && id === ""`),
-		in("a semaphore has one more slot", "line.ts", "holders.length < capacity", "holders.length <= capacity"),
+		in("a try overtakes a waiter", "line.ts", "ahead.token > 0", "ahead.token >= 0"),
+		by("TestTheNodePackage/shares.test.mjs", "a share takes a waiter's slot", "line.ts", "taken++;", "taken += 0;"),
+		by("TestTheNodePackage/shares.test.mjs", "a nested read lock warns in an outage", "../nested-read.ts", "() => afterPause(queryStore)", "() => warn(key)"),
+		in("a semaphore has one more slot", "line.ts", "taken < limit", "taken <= limit"),
 		in("a reader joins a writer", "line.ts", "holder.capacity > 1", "holder.capacity > 0"),
 		in("a release wakes nobody", "line.ts", "if (this.#entries.delete(id)) this.wake();", "this.#entries.delete(id);"),
 		in("an error names the first holder", "line.ts", "b.expiry - a.expiry", "a.expiry - b.expiry"),

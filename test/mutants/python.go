@@ -9,7 +9,11 @@ func pythonMutants() []mutant {
 	const link = "_transport/_link.py"
 	protocol, blocked := suite{"test/clients", "TestOnePythonModule/test_link"}, suite{"test/clients", "TestOnePythonModule/test_blocked_loop"}
 	fork := task("a_fork_that_cancels_inherited_tasks_withdraws_nothing")
+	nested := suite{"test/clients", "TestOnePythonModule/test_nested_read"}
 	return []mutant{
+		in("a nested read lock warns in an outage", "_nested_read.py", "return False", "return True", nested),
+		in("a nested read lock warns after the outer release", "_nested_read.py", " or not self._is_enclosed()", "", nested),
+		in("a nested semaphore warns", "_lock.py", " and shares == math.inf", "", nested),
 		in("a fork cancels its parent's request", link, "os.getpid() == self._pid and (on_response", "(on_response", protocol),
 		in("a fork writes", link, "        if os.getpid() != self._pid:\n            return\n", "", protocol),
 		in("a fork keeps the link open", link, "        link.close()\n", "        pass\n", task("a_fork_closes_its_parents_link")),

@@ -27,13 +27,14 @@ export async function within<T>(leases: readonly RenewedLease[], work: () => T |
   }
 }
 
-/** Rejects if the runs that await the caller leave no room in a lock for so many holders. */
-export async function refuseDeadlock(store: unknown, key: string, shares: number, signals: AbortSignal[]): Promise<void> {
-  if (!open.has(key)) return;
+/** Rejects if the runs that await the caller leave no room in a lock for so many holders. Otherwise it returns their leases. */
+export async function refuseDeadlock(store: unknown, key: string, shares: number, signals: AbortSignal[]): Promise<RenewedLease[]> {
+  if (!open.has(key)) return [];
   await nextTurn(); // Now the callers have reached their awaits.
   const callers = awaitingFunctions();
-  const around = [...(open.get(key) ?? [])].filter(([, name]) => callers.includes(name)).flatMap(([lease]) => lease.holdIn(store) ?? []);
-  if (around.length < shares && around.every(({ shared }) => shared)) return;
+  const leases = [...(open.get(key) ?? [])].filter(([, name]) => callers.includes(name)).map(([lease]) => lease);
+  const around = leases.flatMap((lease) => lease.holdIn(store) ?? []);
+  if (around.length < shares && around.every(({ shared }) => shared)) return leases;
   for (const signal of signals) signal.throwIfAborted();
   const why = "an enclosing run holds the lock, so this call would wait for itself. Use that run's lease instead";
   throw withHolder(new DeadlockError(`acquire ${JSON.stringify(key)}: ${why}`), around[0]?.holder);

@@ -20,3 +20,5 @@ export const { outvotedLast } = load("./redis/sentinel-votes.js");
 export const { Link } = load("./redis/link.js");
 export const { acquireAll } = load("./multi.js");
 export const { decode } = load("./protocol.js");
+export const { Line } = load("./memory/line.js");
+export const { MemoryStore } = load("./memory/store.js");

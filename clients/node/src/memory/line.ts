@@ -1,4 +1,4 @@
-// The granting rule of driver/line.go, for one key.
+// The granting rule of driver/line.go and internal/backlog/queue.go, for one key.
 import type { Cancellation } from "../cancellation.js";
 import { clearTimeout, setTimeout } from "../timers.js";
 import { storeTime } from "./clock.js";
@@ -20,7 +20,7 @@ export interface Entry {
   done: boolean;
 }
 
-/** Keeps a key's holders and waiters in order of arrival. Nobody overtakes, so the holders come first. */
+/** Keeps a key's holders and waiters in order of arrival. Nobody passes a waiter that it would delay. */
 export class Line {
   readonly #entries = new Map<string, Entry>();
   readonly #sleepers = new Map<string, () => void>();
@@ -65,10 +65,17 @@ export class Line {
     }
   }
 
+  /** Reports whether the entry and all waiters ahead of it fit beside the holders, within the smallest of their capacities. */
   hasRoom({ id, capacity }: Entry): boolean {
-    const { firstWaiter, holders } = this;
-    if (firstWaiter && firstWaiter.id !== id) return false;
-    return holders.length < capacity && holders.every((holder) => holder.capacity > 1);
+    const { holders } = this;
+    let [taken, limit] = [holders.length, capacity];
+    for (const ahead of this.#entries.values()) {
+      if (ahead.id === id) break;
+      if (ahead.token > 0) continue;
+      taken++;
+      limit = Math.min(limit, ahead.capacity);
+    }
+    return taken < limit && holders.every((holder) => holder.capacity > 1);
   }
 
   /** Resolves when the line may have room for the caller, when signal is aborted, or after timeoutMs. */
@@ -87,7 +94,7 @@ export class Line {
     });
   }
 
-  /** Wakes those who can be next: the first waiter, and the callers that wait without a place in the line. */
+  /** Wakes the first waiter, whose grant wakes the next, and the callers that wait without a place in the line. */
   wake(): void {
     const first = this.firstWaiter?.id;
     for (const [id, wake] of this.#sleepers) {

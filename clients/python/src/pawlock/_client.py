@@ -349,7 +349,8 @@ class Client:
                 events,
             )
 
-        return Lock(key, Kind(self._server, shares, claim, self._holders), _patience(key, wait))
+        lock_kind = Kind(self._server, shares, claim, self._holders, self._own_keeper)
+        return Lock(key, lock_kind, _patience(key, wait))
 
     def _own_keeper(self) -> Keeper:
         if self._keeper.pid != os.getpid():  # Threads don't survive a fork.

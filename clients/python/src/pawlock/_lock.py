@@ -1,17 +1,23 @@
 """A lock as a context manager."""
 
+import math
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from typing import Any, NamedTuple, TypeVar, cast
 
 from . import _decorator, _nesting, _task_leases, _tasks
 from ._blocks import Blocks
 from ._claim import Claim
+from ._keeper import Keeper
 from ._lease import Lease
+from ._nested_read import NestedReadWarning
 from ._server import Server
 from ._turns import Abort
 from ._values import Holder, read_holder
 
 F = TypeVar("F", bound=Callable[..., Any])
+Watch = AbstractContextManager[None]  # is entered for the time of a wait
+UNWATCHED: Watch = nullcontext()
 
 
 class Kind(NamedTuple):
@@ -21,6 +27,7 @@ class Kind(NamedTuple):
     shares: float  # how many may hold it at once
     claim: Callable[[str, float, Abort], Claim]  # for a key and a wait
     holders: Callable[[str], list[dict[str, Any]]]
+    keeper: Callable[[], Keeper]
 
 
 class Lock(Blocks[Lease]):
@@ -44,17 +51,17 @@ class Lock(Blocks[Lease]):
             UnavailableError: The server or store is unavailable.
             PawlError: The request can't succeed, for example because of bad credentials or a closed client.
         """
-        self._refuse_deadlock(blocking=True)
-        return self._kind.claim(self._key, self._wait, Abort()).acquire()
+        with self._check_nesting(blocking=True):
+            return self._kind.claim(self._key, self._wait, Abort()).acquire()
 
     async def acquire_async(self) -> Lease:
         """Like acquire, but does not block the event loop.
 
         Losing the lock cancels your task only inside an `async with` block.
         """
-        self._refuse_deadlock(blocking=False)
-        claim = self._kind.claim(self._key, self._wait, Abort())
-        return await _tasks.acquire(claim, claim.acquire, claim.operation)
+        with self._check_nesting(blocking=False):
+            claim = self._kind.claim(self._key, self._wait, Abort())
+            return await _tasks.acquire(claim, claim.acquire, claim.operation)
 
     def locked(self) -> bool:
         """Return whether the key's current holders, including this process, would block this lock.
@@ -93,10 +100,14 @@ class Lock(Blocks[Lease]):
 
         return cast(F, _decorator.decorate(function, self._key, with_key))
 
-    def _refuse_deadlock(self, blocking: bool) -> None:
+    def _check_nesting(self, blocking: bool) -> Watch:
+        """Raise DeadlockError if the caller would wait for itself. Watch a read lock that might."""
         if not self._wait:
-            return
+            return UNWATCHED
         store, shares = self._kind.server.store, self._kind.shares
-        _nesting.refuse_deadlock(store, self._key, shares)
+        is_enclosed = _nesting.refuse_deadlock(store, self._key, shares)
         if blocking:
             _task_leases.refuse_deadlock((store, self._key), shares)
+        if is_enclosed and shares == math.inf:
+            return NestedReadWarning(self._kind.server, self._kind.keeper(), self._key, is_enclosed)
+        return UNWATCHED

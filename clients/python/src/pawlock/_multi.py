@@ -12,7 +12,7 @@ from ._claim import Claim
 from ._errors import LockLostError, PawlError, UnavailableError
 from ._held import Held
 from ._lease import Lease, LostEvent
-from ._lock import Lock
+from ._lock import UNWATCHED, Lock, Watch
 from ._task_leases import Owner, current_owner
 from ._turns import Abort
 
@@ -106,41 +106,40 @@ class Multi(Blocks[MultiLease]):
 
         It can also raise LockLostError, if it lost an earlier lock and has no time left to start over.
         """
-        self._refuse_deadlock(blocking=True)
+        watches = self._check_nesting(blocking=True)
         began = _clock.now()
         first = self._claim(self._locks[0], began, Abort())
-        return self._acquire(first, began, current_owner(first.abort))
+        return self._acquire(first, began, current_owner(first.abort), watches)
 
     async def acquire_async(self) -> MultiLease:
         """Like acquire, but does not block the event loop."""
-        self._refuse_deadlock(blocking=False)
+        watches = self._check_nesting(blocking=False)
         began = _clock.now()
         first = self._claim(self._locks[0], began, Abort())
         owner = current_owner(first.abort)
-        return await _tasks.acquire(first, lambda: self._acquire(first, began, owner))
+        return await _tasks.acquire(first, lambda: self._acquire(first, began, owner, watches))
 
-    def _refuse_deadlock(self, blocking: bool) -> None:
-        if self._wait:
-            for lock in self._locks:
-                lock._refuse_deadlock(blocking)
+    def _check_nesting(self, blocking: bool) -> list[Watch]:
+        return [lock._check_nesting(blocking) if self._wait else UNWATCHED for lock in self._locks]
 
-    def _acquire(self, first: Claim, began: float, owner: Owner | None) -> MultiLease:
+    def _acquire(self, first: Claim, began: float, owner: Owner | None, watches: list[Watch]) -> MultiLease:
         while True:
             try:
-                return self._take_each(first, began, owner)
+                return self._take_each(first, began, owner, watches)
             except LockLostError:  # while it waited for a later lock
                 if _clock.now() >= began + self._wait:
                     raise
                 first = self._claim(self._locks[0], began, first.abort)
 
-    def _take_each(self, first: Claim, began: float, owner: Owner | None) -> MultiLease:
+    def _take_each(self, first: Claim, began: float, owner: Owner | None, watches: list[Watch]) -> MultiLease:
         held: list[Lease] = []
         lost: list[Lease] = []
         try:
-            for lock in self._locks:
+            for lock, watch in zip(self._locks, watches, strict=True):
                 # Later keys are urgent. Otherwise all callers of a burst would hold their first keys at once.
                 claim = self._claim(lock, began, first.abort) if held else first
-                held.append(claim.acquire(urgent=bool(held)))
+                with watch:
+                    held.append(claim.acquire(urgent=bool(held)))
                 # Checking all leases after each key would take quadratic time. The oldest reveals a pause.
                 held[-1]._watch(partial(lost.append, held[-1]))
                 for lease in (held[0], *lost):

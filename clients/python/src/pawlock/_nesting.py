@@ -27,7 +27,7 @@ class _Block:
     # would keep the garbage collector from closing an abandoned one.
     frame: FrameType | None
     shared: bool
-    holder: Callable[[], Holder | None]  # None after a loss
+    holder: Callable[[], Holder | None]  # None after a loss or a release
 
 
 _open: dict[tuple[object, str, object], list[_Block]] = {}  # by store, key and owner
@@ -57,6 +57,7 @@ def note(
     blocks.append(block)
 
     def forget() -> None:
+        block.holder = lambda: None
         blocks.remove(block)
         if not blocks:
             _open.pop(name, None)
@@ -75,13 +76,16 @@ def _begins_a_block(frame: FrameType) -> bool:
     return now in ("SETUP_WITH", "BEFORE_WITH") or before == "LOAD_SPECIAL"  # Python 3.10, 3.11, 3.14
 
 
-def refuse_deadlock(store: object, key: str, shares: float) -> None:
-    """Raise DeadlockError if the blocks around the caller leave no room in a lock for so many holders."""
+def refuse_deadlock(store: object, key: str, shares: float) -> Callable[[], bool] | None:
+    """Raise DeadlockError if the blocks around the caller leave no room in a lock for so many holders.
+
+    If there are such blocks and they leave room, return a function that tells whether one still holds key.
+    """
     us, thread = owner(), threading.get_ident()
     blocks = _open.get((store, key, us), []).copy()
     outside_the_loop = [] if us == thread else _open.get((store, key, thread), []).copy()
     if not blocks and not outside_the_loop:
-        return
+        return None
     callers = set()
     frame: FrameType | None = sys._getframe()
     while frame:
@@ -100,3 +104,4 @@ def refuse_deadlock(store: object, key: str, shares: float) -> None:
         )
         error.holder = holder
         raise error
+    return (lambda: any(block.holder() for block in around)) if around else None

@@ -1,0 +1,64 @@
+"""Warns of a read lock that waits inside a block that holds the same key.
+
+A writer that arrives between the two waits for the block, and the inner read lock waits for the writer.
+That is no DeadlockError, because the writer may give up.
+"""
+
+import logging
+import os
+from collections.abc import Callable
+
+from . import _clock
+from ._errors import PawlError
+from ._keeper import Keeper
+from ._server import Server
+
+PAUSE = 2.0
+
+
+class NestedReadWarning:
+    """A context manager around the wait.
+
+    An outage also makes a reader wait. So it queries the store after a pause, and warns only if the wait
+    outlasts the response by another pause. Its timers need neither the caller's thread nor an event loop.
+    """
+
+    def __init__(self, server: Server, keeper: Keeper, key: str, is_enclosed: Callable[[], bool]) -> None:
+        self._server, self._keeper, self._key, self._is_enclosed = server, keeper, key, is_enclosed
+        self._store_responds = self._ended = False
+
+    def __enter__(self) -> None:
+        self._store_responds = self._ended = False  # A multi enters again when it starts over.
+        self._schedule()
+
+    def __exit__(self, *_: object) -> None:
+        self._ended = True
+        if self._keeper.pid == os.getpid():  # In a forked child, the timers' mutex may be locked for ever.
+            self._keeper.renewals.remove(self._check)
+
+    def _schedule(self) -> None:
+        self._keeper.renewals.set(self._check, _clock.now() + PAUSE)
+
+    def _check(self) -> None:
+        if self._ended or not self._is_enclosed():
+            self._keeper.renewals.remove(self._check)
+        elif self._store_responds:
+            self._keeper.warnings.add(self._warn)
+        else:
+            self._store_responds = self._query_store()
+            self._schedule()
+
+    def _query_store(self) -> bool:
+        try:
+            self._server.send("lock", self._key, None, PAUSE, native=True)
+        except PawlError:
+            return False
+        return True
+
+    def _warn(self) -> None:
+        logging.getLogger("pawlock").warning(
+            "read lock %r is nested in a block that holds the same key, and is still waiting. A writer has "
+            "probably queued in between, which blocks the key until that writer gives up. "
+            "Use the enclosing block's lease instead",
+            self._key,
+        )
