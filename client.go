@@ -136,7 +136,8 @@ func (c *Client) Mutex(key string) *Lock {
 //	err := client.Semaphore("exports", 3).Do(ctx, export)
 //
 // Use the same n in all clients. The store checks each request against the n in that
-// request, and queues it behind earlier waiters.
+// request, and queues it behind earlier waiters. Waiters for which there are enough permits
+// may be granted in any order.
 //
 // Acquiring returns [ErrInvalid] unless n is between 1 and [driver.Unlimited], and
 // [ErrUnsupported] if n is above 1 and the store has only exclusive locks.
@@ -150,7 +151,8 @@ func (c *Client) Semaphore(key string, n int) *Lock {
 //	err := client.ReadLock("catalog").Do(ctx, read)
 //
 // A fair store serves requests in FIFO order: a waiting writer blocks later readers, and
-// waiting readers block later writers, so neither starves.
+// waiting readers block later writers, so neither starves. Readers with no writer between
+// them may be granted, and get their tokens, in any order.
 //
 // Acquiring returns [ErrUnsupported] if the store has only exclusive locks. See [Lock] for
 // the other errors.

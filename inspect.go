@@ -33,7 +33,7 @@ type Holder = driver.Holder
 
 // A State lists the holders and waiters of a key:
 //
-//	Holders []Holder // the holders, then the waiters, in order of arrival
+//	Holders []Holder // the holders, and then the waiters in order of arrival
 //	Waiting int      // the number of waiters, including those beyond Inspect's limit
 //	Last    uint64   // the key's last token number, 0 if unknown
 //	Notices []Notice // forced releases and release requests, newest last
@@ -84,8 +84,8 @@ func (qs *queues) addWaiters(s *State, key string, now time.Duration) {
 // Available returns how many more holders l could admit now: a semaphore's free permits, or
 // 1 or 0 for a mutex. It counts every holder, however many there are, including those that
 // use a different kind of lock. The result is 0 if a program other than pawl holds the key.
-// It is also 0 while anyone is waiting in the store's queue, because new requests can't
-// overtake waiters.
+// It is also 0 while anyone is waiting in the store's queue, although a request that delays
+// no waiter may still be granted.
 //
 // The result may be out of date by the time you use it. To take a permit, call
 // [Lock.TryAcquire]. Available returns [ErrUnsupported] if the store does not support this

@@ -15,7 +15,12 @@
 //
 // A claim whose weight is its capacity is exclusive. It is granted only if nobody else holds the
 // key, and its weight counts as Unlimited when other claims are checked, whatever capacity they
-// name. Any other claim is a share. [Line] is the rule in Go.
+// name. Any other claim is a share.
+//
+// A backend may grant a share before the waiters ahead of it, if it delays none of them: the
+// holders, those waiters and the share must fit into the smallest capacity that the waiters and the
+// share name. Such shares get their tokens in any order. A backend may also keep the strict order
+// of arrival, as [Line] does, which is the rule in Go.
 //
 // # Identity before I/O
 //
@@ -124,7 +129,7 @@ type Backend interface {
 	// its ErrLost. If id does not hold key, the error is [ErrLost]: the holder has changed.
 	Revoke(ctx context.Context, key, id string, n Notice) error
 
-	// Inspect returns the holders of key, and then its waiters, each in order of arrival,
+	// Inspect returns the holders of key, and then its waiters in order of arrival,
 	// and at most limit of them. If nobody holds the key, that is no error.
 	Inspect(ctx context.Context, key string, limit int) (State, error)
 
@@ -244,7 +249,7 @@ type Holder struct {
 
 // State is what Inspect sees of a key.
 type State struct {
-	Holders []Holder // holders, then waiters, each in order of arrival
+	Holders []Holder // the holders, and then the waiters in order of arrival
 	Waiting int      // number of waiters, including those beyond Inspect's limit
 	Last    uint64   // the last token granted on the key, 0 if none is known
 	Notices []Notice // revocations that the store still remembers, newest last
@@ -257,7 +262,7 @@ type Traits struct {
 	Name     string        // the store's name in errors: "redis", "memory"
 	Fencing  bool          // tokens rise with every grant on a key
 	Durable  bool          // grants survive a crash of the store
-	Fair     bool          // claims are granted in order of arrival
+	Fair     bool          // no claim passes an earlier waiter that it would delay; shares that fit together may be granted in any order
 	Counting bool          // shared locks are supported: capacities other than 1 are enforced exactly
 	Blocks   bool          // a grant reserves as many tokens as [Claim].Block requests
 	Punctual bool          // Acquire, Renew and Release return by the deadline of their context, whatever the store does

@@ -4,7 +4,7 @@
 // # Guarantees
 //
 //   - Among all processes under one kernel that use the directory, containers included, locks are
-//     exclusive, waiters are served in FIFO order, and fencing tokens increase monotonically.
+//     exclusive, no request delays an earlier waiter, and fencing tokens increase monotonically.
 //   - Each key's state is in one file, its record. Updates are atomic, even if a process is
 //     killed with kill -9. A token is flushed to disk before it is returned, so tokens keep
 //     increasing after a machine crash, even if the wall clock is wrong afterwards.

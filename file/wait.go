@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backlog"
 )
 
 // Waiters look at the record at growing intervals. If the kernel reports changes, they
@@ -31,8 +32,8 @@ const (
 func unwatched(string) (changed <-chan struct{}, stop func()) { return nil, func() {} }
 
 // Wait implements driver.Backend. It starts to watch before it reads the record, so it misses no
-// change. The queue is FIFO, so only this backend's first waiter rereads the record after each
-// change. Each of its other waiters is woken when the Wait call of the one ahead returns.
+// change. No waiter has room before those ahead of it, so only this backend's first waiter rereads
+// the record after each change. Each of the others is woken when the Wait of the one ahead returns.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
 	crowd := b.crowds.enter(c.Key)
 	defer b.crowds.leave(c.Key, crowd)
@@ -104,7 +105,8 @@ func (b *backend) look(ctx context.Context, path string, c driver.Claim) (sight,
 		return sight{}, err
 	}
 	b.dropDead(l)
-	s := sight{ready: l.Ready(c, now), left: watchedLook}
+	queue := backlog.Queue{Line: &l.Line, Notes: l.backlogs}
+	s := sight{ready: queue.Ready(c, now), left: watchedLook}
 	if next, ok := l.NextExpiry(); ok {
 		s.left = next - now.Clock
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/backlog"
 )
 
 // A Store holds the locks of any number of backends, as a server would. The zero value is
@@ -78,7 +79,7 @@ func (b backend) Acquire(ctx context.Context, c driver.Claim) (g driver.Grant, e
 		if err = driver.Late(ctx); err != nil {
 			return
 		}
-		g, err = l.Acquire(c, now)
+		g, err = l.queue().Acquire(c, now)
 		if !c.Exclusive() || err != nil && !c.Queue {
 			// A shared claim may have left room for the next waiter, or a waiter may have left the
 			// queue.
@@ -97,7 +98,7 @@ func (b backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) 
 			left    = time.Hour
 		)
 		b.store.at(c.Key, func(l *line, now driver.Instant) {
-			ready = l.Ready(c, now)
+			ready = l.queue().Ready(c, now)
 			changed = l.changed
 			if next, ok := l.NextExpiry(); ok {
 				left = next - now.Clock
@@ -210,6 +211,8 @@ func (s *Store) keys(prefix string) []string {
 		}
 	})
 }
+
+func (l *line) queue() backlog.Queue { return backlog.Queue{Line: &l.Line} }
 
 // wake wakes all calls of Wait on l, so that they check again whether their claims can be granted.
 // It is called with the store's mutex held.

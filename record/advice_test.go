@@ -30,6 +30,7 @@ func (p *randomPolicy) Swapped(now time.Time, _ pace.Swap)          { p.next = n
 func (p *randomPolicy) Retry(time.Time, pace.Failure) time.Duration { return p.pause() }
 func (p *randomPolicy) NextAcquire() time.Time                      { return p.next }
 func (p *randomPolicy) Busy(time.Duration) bool                     { return p.roll(2) == 0 }
+func (p *randomPolicy) InOrder(time.Time, pace.Key, pace.Head) bool { return p.roll(2) == 0 }
 func (p *randomPolicy) Throttle(time.Time, int, bool)               {}
 func (p *randomPolicy) Throttled(time.Time) bool                    { return p.roll(2) == 0 }
 

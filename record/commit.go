@@ -23,7 +23,7 @@ import (
 //
 // When you audit this file, you can skip some helpers. begin, adviseBefore and adviseAfter never
 // grant: they can only remove requests from the batch, keep an acquire from queueing, or force a
-// load. k.call, k.beforeSwap and the k.note... methods affect only timing.
+// load. k.call, k.beforeSwap, k.inOrder and the k.note... methods affect only timing.
 
 // commit makes one attempt to apply batch, with at most one swap. It completes the requests, or
 // returns those that must be retried. No other function reports a grant or a renewal to a caller.
@@ -46,7 +46,7 @@ func (b *backend) commit(ctx context.Context, k *known, batch []*request) (again
 		changes[i] = &r.change
 		r.swaps.find(k.line.history)
 	}
-	d := decide(k.line, &k.waiters, changes, now, b.format)
+	d := decide(k.line, &k.waiters, changes, now, b.format, k.inOrder(now.earliest))
 	for i, r := range batch {
 		r.result = d.results[i]
 	}

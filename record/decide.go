@@ -56,8 +56,9 @@ type format struct {
 // claim expires between now.earliest and now.earliest+now.slack: see [snapshot.estimate].
 //
 // Only the methods of [driver.Line] grant or end a claim. A [backlog.Edit] calls those methods,
-// and otherwise only moves waiters from memory into the stored queue.
-func decide(stored *line, waiters *backlog.Waiters, changes []*change, now storeTime, f format) decision {
+// and otherwise only moves waiters: from memory into the stored queue or, unless inOrder is set,
+// to its head.
+func decide(stored *line, waiters *backlog.Waiters, changes []*change, now storeTime, f format, inOrder bool) decision {
 	l := stored.clone()
 	earliest := l.at(now.earliest)
 	before := l.clone()
@@ -70,6 +71,7 @@ func decide(stored *line, waiters *backlog.Waiters, changes []*change, now store
 		latest.Wall = earliest.Wall // without the slack
 	}
 	d := decision{results: make([]result, len(changes)), line: l, edit: waiters.Edit(&l.Line, l.backlogs, latest)}
+	d.edit.InOrder = inOrder
 	for _, i := range inQueueOrder(l, changes) {
 		last := l.LastID
 		grant, err := changes[i].apply(l, d.edit, latest, f.maxSize)
@@ -111,7 +113,7 @@ func (ch *change) apply(l *line, edit *backlog.Edit, now driver.Instant, maxSize
 	if err := l.fitsClaim(c, edit, now, maxSize); err != nil {
 		return driver.Grant{}, err
 	}
-	if ch.onlyReads && !l.Ready(c, now) {
+	if ch.onlyReads && !edit.Queue().Ready(c, now) {
 		return driver.Grant{}, l.refusal(c, now)
 	}
 	c.Queue = c.Queue && !ch.onlyTries

@@ -109,6 +109,10 @@ func (l *line) equal(other *line) bool {
 		slices.Equal(l.backlogs, other.backlogs)
 }
 
+func (l *line) queue(inOrder bool) backlog.Queue {
+	return backlog.Queue{Line: &l.Line, Notes: l.backlogs, InOrder: inOrder}
+}
+
 // next returns the ID of the first waiter, if it can have the lock now.
 func (l *line) next(now driver.Instant) string {
 	for i := range l.Entries {

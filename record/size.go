@@ -31,11 +31,11 @@ func (l *line) fitsClaim(c driver.Claim, edit *backlog.Edit, now driver.Instant,
 	}
 	room := limit / 4 * 3
 	switch i := slices.IndexFunc(l.Entries, func(e driver.Entry) bool { return e.Claim.ID == c.ID }); {
-	case i < 0 && edit.Hides(c.ID), i < 0 && !c.Queue && !l.Ready(c, now):
+	case i < 0 && edit.Hides(c.ID), i < 0 && !c.Queue && !edit.Queue().Ready(c, now):
 		return nil // it adds no entry
 	case i < 0:
 		room -= entryBytes + textBytes(c.ID) + textBytes(c.Label)
-	case l.Entries[i].Held || !l.Ready(c, now) || !slices.ContainsFunc(l.Entries, func(e driver.Entry) bool { return e.Held }):
+	case l.Entries[i].Held || !edit.Queue().Ready(c, now) || !slices.ContainsFunc(l.Entries, func(e driver.Entry) bool { return e.Held }):
 		return nil
 	default:
 		room = limit / 8 * 7

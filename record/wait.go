@@ -119,12 +119,13 @@ func (b *backend) answerLooks(ctx context.Context, k *known, batch []*request) (
 	at := l.at(now.earliest)
 	end, _ := l.NextExpiry() // if the record has no claims, every waiter is ready, and end is unused
 	sight := pace.Sight{Grants: l.Last, Expiry: end - at.Clock, Trip: k.trip(), At: time.Now(), Busy: k.policy.Busy(k.trip())}
-	k.waiters.Wake(&l.Line)
+	queue := l.queue(k.inOrder(now.earliest))
+	k.waiters.Wake(queue)
 	for _, r := range batch {
 		sight.Place, sight.Queued = l.place(r.claim.ID)
 		// If the store's clock was set back, the line's clock stands still until a write records the
 		// step. Report the waiter as ready, so that its Acquire makes that write.
-		r.look.ready, r.look.Sight = l.setBack || l.Ready(r.claim, at), sight
+		r.look.ready, r.look.Sight = l.setBack || queue.Ready(r.claim, at), sight
 		r.done <- nil
 	}
 	return nil

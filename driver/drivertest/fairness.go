@@ -7,7 +7,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// fairness checks that claims are granted in FIFO order.
+// fairness checks that no claim passes an earlier waiter that it would delay. Shares that fit
+// together may be granted in any order.
 func fairness() []check {
 	fair := func(f func(*stage)) func(*stage) {
 		return func(s *stage) {

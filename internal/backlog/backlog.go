@@ -10,6 +10,8 @@
 // after a hidden waiter is queued behind that backend's shown waiters, and the hidden one is
 // inserted ahead of it before its turn comes. This also holds for clients that know nothing of
 // backlogs. Holders are always in the record, so mutual exclusion does not depend on this package.
+//
+// A [Queue] lets shares pass the waiters that they don't delay, but never a hidden one.
 package backlog
 
 import (
@@ -110,37 +112,30 @@ func (ws *Waiters) Turn(id string) (turn <-chan struct{}, leave func()) {
 	}
 }
 
-// Wake notifies the waiters at the head of l that fit into the free capacity, so that one write
-// can grant them all. It stops at the first waiter that has not registered with [Waiters.Turn]. A
-// notification is only a hint: [driver.Line] decides who gets the lock.
-func (ws *Waiters) Wake(l *driver.Line) {
+// Wake notifies the waiters that have registered with [Waiters.Turn] and can get the lock now, so
+// that one write can grant them all. A notification is only a hint: [driver.Line] decides who gets
+// the lock.
+func (ws *Waiters) Wake(q Queue) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	var units int64
-	for i := range l.Entries {
-		if e := &l.Entries[i]; e.Held {
-			units += int64(e.Claim.Units())
-		}
-	}
-	for i := range l.Entries {
-		if l.Entries[i].Held {
-			continue
-		}
-		c := &l.Entries[i].Claim
+	room := roomBesideHolders(q.Line)
+	passes, mayPass := false, !q.InOrder
+	for c := range waiting(q.Line) {
 		turn := ws.turns[c.ID]
-		if turn == nil || units+int64(c.Weight) > int64(c.Capacity) {
+		passes = passes || turn == nil // the write will not grant c, so those behind it must pass it
+		if blocked := passes && !mayPass; blocked || !room.take(c) {
 			return
 		}
 		select {
 		case turn <- struct{}{}:
 		default:
 		}
-		units += int64(c.Units())
+		mayPass = mayPass && !q.hidesAfter(c.ID)
 	}
 }
 
-// Sort orders requests by the position of their claims in l, with new claims last. No claim is
-// granted before the one ahead of it, so this order lets one write grant several claims.
+// Sort orders requests by the position of their claims in l, with new claims last. A waiter may
+// block those behind it until it is granted, so this order lets one write grant the most claims.
 func Sort[R any](l *driver.Line, requests []R, id func(R) string) {
 	if len(requests) < 2 {
 		return

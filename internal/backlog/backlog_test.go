@@ -58,8 +58,14 @@ func (w *world) send(c driver.Claim, release bool) (err error) {
 }
 
 func (w *world) acquire(c driver.Claim) {
-	_, want := w.whole.Acquire(c, w.now)
-	if got := w.send(c, false); (got == nil) != (want == nil) {
+	passes := !w.whole.Ready(c, w.now) && w.delaysNobody(c)
+	mayHide := w.released || len(w.notes) > 0 // then a share may have to wait although it delays nobody
+	got := w.send(c, false)
+	if excused := got != nil && mayHide; passes && !excused {
+		w.whole.Entries = slices.DeleteFunc(w.whole.Entries, func(e driver.Entry) bool { return e.Claim.ID == c.ID })
+		w.whole.Entries = slices.Insert(w.whole.Entries, 0, driver.Entry{Claim: c, Expires: w.now.Clock + c.TTL})
+	}
+	if _, want := w.whole.Acquire(c, w.now); (got == nil) != (want == nil) {
 		w.Fatalf("claim %s: got %v, want %v", c.ID, got, want)
 	}
 }

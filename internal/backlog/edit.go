@@ -17,6 +17,8 @@ type Edit struct {
 	Notes []Note   // the notes of all backends, to be stored with the line
 	Shown []string // the IDs of this backend's waiters in the stored queue; its hidden waiters come after them
 
+	InOrder bool // as in [Queue]; set it before the first Acquire
+
 	of     *Waiters
 	line   *driver.Line
 	now    driver.Instant
@@ -41,11 +43,14 @@ func (ws *Waiters) Edit(l *driver.Line, notes []Note, now driver.Instant) *Edit 
 	return e
 }
 
-// Acquire is like [driver.Line.Acquire], but may hide a new waiter if the queue is long. The
+// Queue returns the stored queue, with the changes so far.
+func (e *Edit) Queue() Queue { return Queue{Line: e.line, Notes: e.Notes, InOrder: e.InOrder} }
+
+// Acquire is like [Queue.Acquire], but may hide a new waiter if the queue is long. The
 // queue position that it reports takes hidden waiters into account.
 func (e *Edit) Acquire(c driver.Claim) (driver.Grant, error) {
 	stored := find(e.line, c.ID) != nil
-	g, err := e.line.Acquire(c, e.now)
+	g, err := e.Queue().Acquire(c, e.now)
 	held, ok := errors.AsType[*driver.HeldError](err)
 	if !ok {
 		e.refill()
@@ -104,7 +109,7 @@ func (e *Edit) Commit() {
 		ws.hidden, ws.byID = nil, nil // frees the memory that a long queue used
 	}
 	ws.mu.Unlock()
-	ws.Wake(e.line)
+	ws.Wake(e.Queue())
 }
 
 // pop removes and returns the entry that [driver.Line.Acquire] has just appended.

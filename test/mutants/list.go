@@ -74,6 +74,7 @@ func mutants() []mutant {
 		nodeRedisMutants(),
 		sentinelMutants(),
 		nodeMemoryMutants(),
+		passingMutants(),
 		multiMutants(),
 		pythonMutants(),
 	)

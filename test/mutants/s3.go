@@ -26,7 +26,7 @@ func s3Mutants() []mutant {
 			"throttle.Note(ctx, old, o.ETag);", "_ = throttle.Note;"}},
 			suite{"s3", "TestWaitersLearnOfOneWriteASecondFromTheirOwnWrites"}},
 		{"throttle: waiters write as on any key", "record/internal/pace/rest.go", []change{{
-			"p.Throttled(now) || p.throttle.endangers(now, k)", "false"}},
+			"p.savesWrites(now, k)", "false"}},
 			suite{"s3", "TestWaitersLeaveAHolderItsWritesAtOneASecond"}},
 		{"throttle: a renewal pauses as long as a waiter", "internal/storehttp/patience.go", []change{{
 			"renews: true", "renews: false"}},

@@ -8,6 +8,7 @@
 //   - A backoff is the pause of a request that has lost a swap in a crowd: backoff.go.
 //   - After any other lost swap, and after a release, there may be a short pause: retry.go.
 //   - On a key that takes one write a second, only a few waiters get a place: throttle.go.
+//   - Shares stop passing a waiter that has room but can't write: order.go.
 //   - A waiter looks at the record at intervals: waiter.go.
 package pace
 
@@ -27,6 +28,9 @@ type Policy interface {
 	Before(now time.Time, k Key, batch func() []Request) []Advice
 	// After is like Before, but is called after the swap s has failed with a write conflict.
 	After(now time.Time, k Key, s Swap, batch func() []Request) []Advice
+	// InOrder reports whether shares must queue behind all waiters, even if they leave them room.
+	// It is called only while a share waits.
+	InOrder(now time.Time, k Key, h Head) bool
 	// Retry returns the delay before retrying the requests that After did not delay.
 	Retry(now time.Time, f Failure) time.Duration
 	// NextAcquire returns until when acquires leave the record to other clients.
@@ -41,11 +45,14 @@ type Policy interface {
 func New() Policy { return new(policy) }
 
 type policy struct {
-	traffic     traffic
-	throttle    throttle
-	losing      time.Time // since then all swaps have failed; zero if the last one has not
-	lastLost    time.Time
-	nextAcquire time.Time
+	traffic      traffic
+	throttle     throttle
+	losing       time.Time // since then all swaps have failed; zero if the last one has not
+	lastLost     time.Time
+	nextAcquire  time.Time
+	sharesQueued bool // InOrder has been called
+	headID       string
+	headSeen     time.Time // when InOrder first got headID
 }
 
 // A Key is how much a key is in demand.

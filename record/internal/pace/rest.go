@@ -30,6 +30,10 @@ const (
 	longEvery    = 8 * time.Second
 )
 
+// Queued shares are granted in groups, whose releases continue during a rest. On a key where shares
+// have queued, the rest for a late holder is longer by releaseRest, so that some of it stays quiet.
+const releaseRest = 250 * time.Millisecond
+
 // A key is busy if its writes are less than busyGap apart on average, or busyTrips round trips.
 // A lock takes two or three writes. For a late renewal, lateGap suffices.
 const (
@@ -76,6 +80,9 @@ func (p *policy) restLeft(now time.Time, k Key) (left time.Duration, forHolder b
 	}
 	rested := max(k.Clock%time.Second, k.Quiet) // the key may have rested by itself
 	left = k.restForHolders(busy) - rested
+	if p.sharesQueued && k.holderIsLate() {
+		left += releaseRest
+	}
 	forHolder = left > 0
 	switch {
 	case !busy || p.starves(now) || now.Sub(k.Rival) > longEvery:
@@ -101,11 +108,14 @@ func (k Key) restForHolders(busy bool) time.Duration {
 // holderIsLate reports whether a holder of another client should have renewed.
 func (k Key) holderIsLate() bool {
 	return slices.ContainsFunc(k.Others, func(h Hold) bool {
-		// A lease is renewed after about a third of its TTL, so two fifths are late.
-		late := h.TTL/5*3 - h.Left
+		late := lateness(h.Left, h.TTL)
 		return late > 0 && late < lateFor
 	})
 }
+
+// lateness returns how long ago a claim should have been renewed. That happens after about a third
+// of its TTL, so two fifths are late.
+func lateness(left, ttl time.Duration) time.Duration { return ttl/5*3 - left }
 
 // A request rests only if it then has spareTime and spareTrips round trips left.
 const (
@@ -118,7 +128,7 @@ const (
 // An acquire that would time out during a rest is not delayed. If the rest is for a holder, such an
 // acquire does not join the queue, because joining and leaving would cost two useless writes.
 func (p *policy) Before(now time.Time, k Key, batch func() []Request) []Advice {
-	if p.Throttled(now) || p.throttle.endangers(now, k) {
+	if p.savesWrites(now, k) {
 		return p.throttle.advise(now, k, batch())
 	}
 	left, forHolder := p.restLeft(now, k)
