@@ -15,12 +15,12 @@ import (
 // maxBatch is the most requests in one write. It limits how long the record stays locked.
 const maxBatch = 256
 
-// A crowd is the state shared by a backend's goroutines that use the same key. They take turns to
+// A keyGroup is the state shared by a backend's goroutines that use the same key. They take turns to
 // open the key's record, so they need few file descriptors. The goroutine whose turn it is to
 // write also applies the pending requests of the others, as one batch.
-type crowd struct {
-	users            int           // guarded by crowds.mu
-	writing, looking chan struct{} // semaphores of size 1, for writing and for reading the record
+type keyGroup struct {
+	users            int           // guarded by keyGroups.mu
+	writing, reading chan struct{} // semaphores of size 1, for writing and for reading the record
 	waiters          backlog.Waiters
 
 	mu      sync.Mutex
@@ -40,8 +40,8 @@ func (b *backend) submit(ctx context.Context, key string, r *request) error {
 	if err := driver.ValidateKey(key); err != nil {
 		return err
 	}
-	c := b.crowds.enter(key)
-	defer b.crowds.leave(key, c)
+	c := b.keyGroups.enter(key)
+	defer b.keyGroups.leave(key, c)
 	r.done = make(chan struct{})
 	c.mu.Lock()
 	c.pending = append(c.pending, r)
@@ -59,9 +59,9 @@ func (b *backend) submit(ctx context.Context, key string, r *request) error {
 }
 
 // write locks the record, and applies the caller's request (first) together with the pending
-// requests that [crowd.fill] selects. Grants are flushed to disk before any request is marked as
+// requests that [keyGroup.fill] selects. Grants are flushed to disk before any request is marked as
 // done.
-func (b *backend) write(ctx context.Context, key string, c *crowd, first *request) {
+func (b *backend) write(ctx context.Context, key string, c *keyGroup, first *request) {
 	var edit *backlog.Edit
 	batch, acquires := []*request{first}, first.acquires != ""
 	// The batch must be complete before the record and the clock are read. A holder counts its TTL
@@ -95,7 +95,7 @@ func (b *backend) write(ctx context.Context, key string, c *crowd, first *reques
 
 // awaitTurn waits for the caller's turn to write. It returns false if another goroutine's batch
 // completes r first, or if ctx is done.
-func (c *crowd) awaitTurn(ctx context.Context, r *request) bool {
+func (c *keyGroup) awaitTurn(ctx context.Context, r *request) bool {
 	select {
 	case c.writing <- struct{}{}:
 		// Try this first, without looking at ctx. If nobody else is writing, a release then
@@ -114,7 +114,7 @@ func (c *crowd) awaitTurn(ctx context.Context, r *request) bool {
 
 // fill moves pending requests into batch. Acquires are never batched with other requests. On a full
 // disk, a write that adds a claim can fail, and a renewal in the same batch would fail with it.
-func (c *crowd) fill(batch []*request) []*request {
+func (c *keyGroup) fill(batch []*request) []*request {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.pending = slices.DeleteFunc(c.pending, func(r *request) bool {
@@ -128,7 +128,7 @@ func (c *crowd) fill(batch []*request) []*request {
 }
 
 // withdraw takes r from the pending requests. It reports false if a batch has taken it.
-func (c *crowd) withdraw(r *request) bool {
+func (c *keyGroup) withdraw(r *request) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	i := slices.Index(c.pending, r)
@@ -138,28 +138,28 @@ func (c *crowd) withdraw(r *request) bool {
 	return i >= 0
 }
 
-// crowds maps each key that is in use to its [crowd]. The zero value is ready for use.
-type crowds struct {
+// keyGroups maps each key that is in use to its [keyGroup]. The zero value is ready for use.
+type keyGroups struct {
 	mu   sync.Mutex
-	keys map[string]*crowd // guarded by mu
+	keys map[string]*keyGroup // guarded by mu
 }
 
-func (cs *crowds) enter(key string) *crowd {
+func (cs *keyGroups) enter(key string) *keyGroup {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if cs.keys == nil {
-		cs.keys = make(map[string]*crowd)
+		cs.keys = make(map[string]*keyGroup)
 	}
 	c := cs.keys[key]
 	if c == nil {
-		c = &crowd{writing: make(chan struct{}, 1), looking: make(chan struct{}, 1)}
+		c = &keyGroup{writing: make(chan struct{}, 1), reading: make(chan struct{}, 1)}
 		cs.keys[key] = c
 	}
 	c.users++
 	return c
 }
 
-func (cs *crowds) leave(key string, c *crowd) {
+func (cs *keyGroups) leave(key string, c *keyGroup) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if c.users--; c.users == 0 && c.waiters.Empty() {

@@ -49,9 +49,9 @@ const UnknownBoot = unknownBoot
 
 // Pending returns how many requests of b wait for their turn at key.
 func Pending(b driver.Backend, key string) int {
-	crowds := &b.(*backend).crowds
-	c := crowds.enter(key)
-	defer crowds.leave(key, c)
+	keyGroups := &b.(*backend).keyGroups
+	c := keyGroups.enter(key)
+	defer keyGroups.leave(key, c)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.pending)

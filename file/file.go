@@ -67,11 +67,11 @@ type backend struct {
 	alive presence
 	flush func(*os.File) error // writes a file's data to disk
 
-	crowds  crowds
-	parser  parser
-	waiting sync.Map // by the ID of each claim in Wait: a channel that is closed when it returns
-	watcher watcher
-	watch   func(path string) (changed <-chan struct{}, stop func()) // the watcher's method
+	keyGroups keyGroups
+	parser    parser
+	waiting   sync.Map // by the ID of each claim in Wait: a channel that is closed when it returns
+	watcher   watcher
+	watch     func(path string) (changed <-chan struct{}, stop func()) // the watcher's method
 }
 
 // New returns a backend on dir. If dir does not exist, New creates it with its parents.

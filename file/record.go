@@ -165,7 +165,7 @@ func newBody(key string, l *line) body {
 	return b
 }
 
-// A parser remembers the last large body that was read or written. In a crowd many read the same
+// A parser remembers the last large body that was read or written. Under contention many read the same
 // one, and parsing is most of their work. The zero value is ready for use.
 type parser struct{ last atomic.Pointer[parsed] }
 

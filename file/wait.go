@@ -12,20 +12,20 @@ import (
 	"github.com/pawlock/pawl/internal/backlog"
 )
 
-// Waiters look at the record at growing intervals. If the kernel reports changes, they
-// still look, for two reasons: a process ahead of them may have died, and some file
+// Waiters poll the record at growing intervals. If the kernel reports changes, they
+// still poll, for two reasons: a process ahead of them may have died, and some file
 // systems lose events.
 const (
-	firstLook   = 2 * time.Millisecond
-	lastLook    = 50 * time.Millisecond
-	watchedLook = 250 * time.Millisecond
-	followLook  = 5 * time.Second // of a waiter behind another of this backend
+	firstPoll    = 2 * time.Millisecond
+	lastPoll     = 50 * time.Millisecond
+	watchedPoll  = 250 * time.Millisecond
+	followerPoll = 5 * time.Second // of a waiter behind another of this backend
 )
 
 // A waiter whose place is not near the head ignores changes, and pauses for each place.
 const (
-	near      = 32
-	placeLook = time.Millisecond
+	near         = 32
+	pollPerPlace = time.Millisecond
 )
 
 // unwatched replaces watch if the kernel reports no changes.
@@ -35,11 +35,11 @@ func unwatched(string) (changed <-chan struct{}, stop func()) { return nil, func
 // change. No waiter has room before those ahead of it, so only this backend's first waiter rereads
 // the record after each change. Each of the others is woken when the Wait of the one ahead returns.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
-	crowd := b.crowds.enter(c.Key)
-	defer b.crowds.leave(c.Key, crowd)
-	turn, leave := crowd.waiters.Turn(c.ID)
+	group := b.keyGroups.enter(c.Key)
+	defer b.keyGroups.leave(c.Key, group)
+	turn, leave := group.waiters.Turn(c.ID)
 	defer leave()
-	if !crowd.waiters.AwaitShown(ctx, c) {
+	if !group.waiters.AwaitShown(ctx, c) {
 		return context.Cause(ctx)
 	}
 	path := filepath.Join(b.dir, recordName(c.Key))
@@ -49,36 +49,36 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 	b.waiting.Store(c.ID, done)
 	defer close(done)
 	defer b.waiting.CompareAndDelete(c.ID, done)
-	for pause := firstLook; ; pause = min(2*pause, lastLook) {
+	for pause := firstPoll; ; pause = min(2*pause, lastPoll) {
 		select {
-		case crowd.looking <- struct{}{}:
+		case group.reading <- struct{}{}:
 		case <-turn:
 			return nil
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		s, err := b.look(ctx, path, c)
-		<-crowd.looking
+		s, err := b.poll(ctx, path, c)
+		<-group.reading
 		if s.ready || err != nil {
 			return err
 		}
-		look, wake := pause, changed
+		interval, wake := pause, changed
 		switch {
 		case s.ahead != nil:
-			look, wake = followLook, s.ahead
+			interval, wake = followerPoll, s.ahead
 		case s.place > near:
-			look, wake = min(max(time.Duration(s.place)*placeLook, pause), watchedLook), nil
+			interval, wake = min(max(time.Duration(s.place)*pollPerPlace, pause), watchedPoll), nil
 		case changed != nil:
-			look = watchedLook
+			interval = watchedPoll
 		}
-		timer := time.NewTimer(min(look, s.left))
+		timer := time.NewTimer(min(interval, s.left))
 		select {
 		case <-turn:
 			timer.Stop()
 			return nil
 		case <-wake:
 			timer.Stop()
-			pause = firstLook
+			pause = firstPoll
 		case <-timer.C:
 		case <-ctx.Done():
 			timer.Stop()
@@ -87,26 +87,26 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError)
 	}
 }
 
-// A sight is what a waiter needs to know of the line.
-type sight struct {
+// A queueView is what a waiter needs to know of the line.
+type queueView struct {
 	ready bool            // an Acquire may succeed
 	left  time.Duration   // until the next claim ends unless it is renewed
 	place int             // how many wait ahead
 	ahead <-chan struct{} // of the nearest of them that waits in this backend, or nil
 }
 
-// look tells how c stands in the record at path.
-func (b *backend) look(ctx context.Context, path string, c driver.Claim) (sight, error) {
+// poll reads c's position from the record at path.
+func (b *backend) poll(ctx context.Context, path string, c driver.Claim) (queueView, error) {
 	l, now, err := b.peek(ctx, path, c.Key)
 	if errors.Is(err, fs.ErrNotExist) {
-		return sight{ready: true}, nil
+		return queueView{ready: true}, nil
 	}
 	if err != nil {
-		return sight{}, err
+		return queueView{}, err
 	}
 	b.dropDead(l)
 	queue := backlog.Queue{Line: &l.Line, Notes: l.backlogs}
-	s := sight{ready: queue.Ready(c, now), left: watchedLook}
+	s := queueView{ready: queue.Ready(c, now), left: watchedPoll}
 	if next, ok := l.NextExpiry(); ok {
 		s.left = next - now.Clock
 	}

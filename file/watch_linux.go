@@ -62,7 +62,7 @@ func (w *watcher) stop(wd int32, c chan struct{}) {
 	}
 }
 
-// close waits for the goroutine to end. Those who still watch go on looking at intervals.
+// close waits for the goroutine to end. Those who still watch continue to poll.
 func (w *watcher) close() error {
 	w.mu.Lock()
 	w.closed = true
@@ -89,16 +89,16 @@ func (w *watcher) read(f *os.File, done chan struct{}) {
 		w.mu.Lock()
 		for b := buf[:n]; len(b) >= syscall.SizeofInotifyEvent; {
 			wd := int32(binary.NativeEndian.Uint32(b))
-			w.tell(wd)
+			w.notify(wd)
 			b = b[syscall.SizeofInotifyEvent+binary.NativeEndian.Uint32(b[12:]):]
 		}
 		w.mu.Unlock()
 	}
 }
 
-// tell wakes those who watch wd, or all of them if events were lost. It is called with mu
+// notify wakes those who watch wd, or all of them if events were lost. It is called with mu
 // held.
-func (w *watcher) tell(wd int32) {
+func (w *watcher) notify(wd int32) {
 	for id, subs := range w.subs {
 		if id != wd && wd >= 0 {
 			continue

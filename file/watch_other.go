@@ -2,7 +2,7 @@
 
 package file
 
-// A watcher reports no changes on this system, so waiters look at intervals.
+// A watcher reports no changes on this system, so waiters poll.
 type watcher struct{}
 
 func (*watcher) watch(path string) (changed <-chan struct{}, stop func()) { return unwatched(path) }

@@ -63,9 +63,9 @@ func (s *snapshot) readAhead(ctx context.Context, store Store, key string) {
 	}()
 }
 
-// adopt switches to the clock reading from readAhead, if it has arrived and is newer than the
+// useReadAhead switches to the clock reading from readAhead, if it has arrived and is newer than the
 // current one.
-func (s *snapshot) adopt() {
+func (s *snapshot) useReadAhead() {
 	select {
 	case r := <-s.next:
 		if s.next = nil; r.sent.After(s.sent) {

@@ -27,7 +27,7 @@ import (
 
 // commit makes one attempt to apply batch, with at most one swap. It completes the requests, or
 // returns those that must be retried. No other function reports a grant or a renewal to a caller.
-func (b *backend) commit(ctx context.Context, k *known, batch []*request) (again []*request) {
+func (b *backend) commit(ctx context.Context, k *keyState, batch []*request) (again []*request) {
 	now, usable := k.estimate()
 	if !usable {
 		if err := b.load(ctx, k); err != nil {
@@ -76,7 +76,7 @@ func (b *backend) commit(ctx context.Context, k *known, batch []*request) (again
 
 // swap tries to replace the record cached in k with the result of d, and reports whether the
 // store wrote it. After a conflict, k contains the store's newer record.
-func (b *backend) swap(ctx context.Context, k *known, d decision, now storeTime, batch []*request) (written bool, err error) {
+func (b *backend) swap(ctx context.Context, k *keyState, d decision, now storeTime, batch []*request) (written bool, err error) {
 	l, w := d.line, d.write
 	l.history = l.history.add()
 	if w.State, err = l.encode(); err != nil {
@@ -121,9 +121,9 @@ func firstDeadline(batch []*request) (first time.Time) {
 //   - If the store is a [Confirmer], it confirms the version. This is skipped if the batch has only
 //     waiters that are kept in memory (see package backlog) and are renewing their places, because
 //     nothing is decided for them: they only keep waiting.
-func (b *backend) confirm(ctx context.Context, k *known, justLoaded bool, batch []*request) (latest bool, err error) {
+func (b *backend) confirm(ctx context.Context, k *keyState, justLoaded bool, batch []*request) (latest bool, err error) {
 	latest = justLoaded || !slices.ContainsFunc(batch, func(r *request) bool { return r.loadedBy != k })
-	if c, ok := b.store.(Confirmer); ok && latest && batch[0].lane != staying {
+	if c, ok := b.store.(Confirmer); ok && latest && batch[0].lane != backlogLane {
 		k.call()
 		if latest, err = c.Confirm(ctx, k.key, k.version); err != nil {
 			return false, refused(err)
@@ -136,12 +136,12 @@ func (b *backend) confirm(ctx context.Context, k *known, justLoaded bool, batch 
 }
 
 // load reads the current record from the store into k.
-func (b *backend) load(ctx context.Context, k *known) error {
+func (b *backend) load(ctx context.Context, k *keyState) error {
 	k.forget()
 	k.call()
 	r, clock, err := read(ctx, b.store, k.key)
 	if err == nil {
-		k.slowLooks = 0
+		k.slowPolls = 0
 		err = k.keep(k.key, r, clock)
 	}
 	if err == nil {

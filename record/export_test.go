@@ -9,7 +9,7 @@ import (
 
 // Sleep lets b believe that its machine has slept for d.
 func Sleep(b driver.Backend, d time.Duration) {
-	for _, k := range b.(*backend).memory.keys {
+	for _, k := range b.(*backend).keyCache.keys {
 		k.wall = k.wall.Add(-d)
 	}
 }
@@ -25,6 +25,6 @@ func SetWall(b driver.Backend, wall func() time.Time) {
 
 // WithPolicy returns b, which takes its advice from newPolicy from now on.
 func WithPolicy(b driver.Backend, newPolicy func() pace.Policy) driver.Backend {
-	b.(*backend).memory.newPolicy = newPolicy
+	b.(*backend).keyCache.newPolicy = newPolicy
 	return b
 }

@@ -9,7 +9,7 @@ import (
 // An inbox holds the requests that wait for a key's owner, the goroutine that sends them to the
 // store.
 type inbox struct {
-	poke chan struct{} // wakes a sleeping owner when a request arrives or leaves
+	wakeOwner chan struct{} // wakes a sleeping owner when a request arrives or leaves
 
 	mu      sync.Mutex
 	owned   bool              // guarded by mu
@@ -28,9 +28,9 @@ func (in *inbox) call() time.Time {
 	return in.called
 }
 
-// flees removes r from the inbox if it is still pending and the owner is stuck (see stuckPart). It
+// removeIfStuck removes r from the inbox if it is still pending and the owner is stuck (see stuckPart). It
 // reports whether it did, in which case the caller passes r to a spare owner.
-func (in *inbox) flees(r *request) bool {
+func (in *inbox) removeIfStuck(r *request) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	i := slices.Index(in.pending[r.lane], r)
@@ -89,13 +89,13 @@ func (in *inbox) putBack(n lane, batch []*request) {
 	in.pending[n] = append(dropLate(batch), in.pending[n]...)
 }
 
-// putOff tells the caller of r to submit it again after d.
-func (in *inbox) putOff(r *request, d time.Duration) {
+// postpone tells the caller of r to submit it again after d.
+func (in *inbox) postpone(r *request, d time.Duration) {
 	in.mu.Lock()
 	r.alone, r.applied = false, r.unsure()
 	in.mu.Unlock()
 	r.stall = stall{} // our own pause must not count as a stall of the store
-	r.done <- resting(d)
+	r.done <- retryAfter(d)
 }
 
 func signal(c chan<- struct{}) {

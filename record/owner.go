@@ -26,12 +26,12 @@ func (b *backend) submit(ctx context.Context, r *request) (driver.Grant, error) 
 	}
 	r.ctx, r.came, r.done = ctx, time.Now(), make(chan error, 1)
 	for {
-		err := b.await(seat{key: r.claim.Key}, r)
+		err := b.await(ownerID{key: r.claim.Key}, r)
 		if err == nil {
 			return r.result.grant, nil
 		}
-		if d, ok := errors.AsType[resting](err); ok {
-			err = r.rest(time.Duration(d))
+		if d, ok := errors.AsType[retryAfter](err); ok {
+			err = r.sleep(time.Duration(d))
 		}
 		if err != nil {
 			return driver.Grant{}, err
@@ -45,16 +45,16 @@ func (b *backend) submit(ctx context.Context, r *request) (driver.Grant, error) 
 // just be slow, so it is not cancelled. Instead, a holder's request moves to a spare owner. That is
 // safe, because the two owners behave like separate clients: if both swap the same record, one
 // fails.
-func (b *backend) await(at seat, r *request) error {
-	ctx, k := r.ctx, b.memory.enter(at)
-	defer b.memory.leave(k)
-	if r.lane == asking || r.lane == staying {
+func (b *backend) await(at ownerID, r *request) error {
+	ctx, k := r.ctx, b.keyCache.enter(at)
+	defer b.keyCache.leave(k)
+	if r.lane == acquireLane || r.lane == backlogLane {
 		if d := k.pauses.left(r.claim.ID); d > 0 {
-			return resting(d)
+			return retryAfter(d)
 		}
 	}
-	if r.lane == asking && k.waiters.Hides(r.claim.ID) {
-		r.lane = staying
+	if r.lane == acquireLane && k.waiters.Hides(r.claim.ID) {
+		r.lane = backlogLane
 	}
 	if b.tryAlone(at, k, r) {
 		return <-r.done
@@ -64,10 +64,10 @@ func (b *backend) await(at seat, r *request) error {
 	k.mu.Lock()
 	k.pending[r.lane] = append(k.pending[r.lane], r)
 	if k.owned {
-		signal(k.poke)
+		signal(k.wakeOwner)
 	} else {
 		k.owned, k.called = true, time.Now()
-		go b.own(b.memory.enter(at))
+		go b.own(b.keyCache.enter(at))
 	}
 	if ttl > 0 && at.spare < maxSpares {
 		check = time.After(ttl/stuckPart - time.Since(k.called))
@@ -79,8 +79,8 @@ func (b *backend) await(at seat, r *request) error {
 			return err
 		case <-ctx.Done():
 		case <-check:
-			if k.flees(r) {
-				return b.await(seat{at.key, at.spare + 1}, r)
+			if k.removeIfStuck(r) {
+				return b.await(ownerID{at.key, at.spare + 1}, r)
 			}
 			check = time.After(max(ttl/32, time.Millisecond))
 		}
@@ -89,7 +89,7 @@ func (b *backend) await(at seat, r *request) error {
 	alone, applied := r.alone, r.applied
 	k.pending[r.lane] = slices.DeleteFunc(k.pending[r.lane], func(p *request) bool { return p == r })
 	k.mu.Unlock()
-	signal(k.poke)
+	signal(k.wakeOwner)
 	switch {
 	case alone || len(r.done) > 0:
 		return <-r.done
@@ -102,10 +102,10 @@ func (b *backend) await(at seat, r *request) error {
 // tryAlone runs one attempt for r on the calling goroutine, if nobody else is using k. It reports
 // whether that completed r. For an uncontended key, this saves starting a goroutine, and two
 // context switches.
-func (b *backend) tryAlone(at seat, k *known, r *request) bool {
-	b.memory.mu.Lock()
+func (b *backend) tryAlone(at ownerID, k *keyState, r *request) bool {
+	b.keyCache.mu.Lock()
 	users := k.users
-	b.memory.mu.Unlock()
+	b.keyCache.mu.Unlock()
 	now := time.Now()
 	k.mu.Lock()
 	if k.owned || users > 1 || k.policy.NextAcquire().After(now) || driver.Late(r.ctx) != nil {
@@ -117,22 +117,22 @@ func (b *backend) tryAlone(at seat, k *known, r *request) bool {
 	again := b.attempt(k, []*request{r})
 	r.applied = r.unsure()
 	if _, others := k.due([lanes]time.Time{}); others {
-		go b.own(b.memory.enter(at))
+		go b.own(b.keyCache.enter(at))
 	}
 	return len(again) == 0
 }
 
 // own serves the requests of k until none is left. If a lane's swaps fail, only that lane backs
 // off.
-func (b *backend) own(k *known) {
-	defer b.memory.leave(k)
+func (b *backend) own(k *keyState) {
+	defer b.keyCache.leave(k)
 	var (
 		failures [lanes]int
 		resume   [lanes]time.Time
 	)
 	for {
 		for n := range lanes {
-			if n == asking && k.policy.NextAcquire().After(resume[n]) {
+			if n == acquireLane && k.policy.NextAcquire().After(resume[n]) {
 				resume[n] = k.policy.NextAcquire()
 			}
 			if time.Now().Before(resume[n]) {
@@ -150,7 +150,7 @@ func (b *backend) own(k *known) {
 				continue
 			}
 			failures[n]++
-			f := pace.Failure{Began: began, Count: failures[n], Rival: k.rival.After(began)}
+			f := pace.Failure{Began: began, Count: failures[n], Rival: k.otherWriteSeen.After(began)}
 			f.Holder = slices.ContainsFunc(again, func(r *request) bool { return r.kind() == pace.OfHolder })
 			k.putBack(n, again)
 			if d := k.policy.Retry(time.Now(), f); d > 0 {
@@ -167,7 +167,7 @@ func (b *backend) own(k *known) {
 		if d := time.Until(next); d > 0 {
 			select {
 			case <-time.After(d):
-			case <-k.poke:
+			case <-k.wakeOwner:
 			}
 		}
 	}
@@ -175,11 +175,11 @@ func (b *backend) own(k *known) {
 
 // attempt serves a batch of requests from one lane. It completes them, or returns those that must
 // be retried.
-func (b *backend) attempt(k *known, batch []*request) (again []*request) {
+func (b *backend) attempt(k *keyState, batch []*request) (again []*request) {
 	ctx, free := shared(batch)
 	defer free()
-	if batch[0].lane == looking {
-		return b.answerLooks(ctx, k, batch)
+	if batch[0].lane == pollLane {
+		return b.servePolls(ctx, k, batch)
 	}
 	if b.relativeTimes {
 		ctx = b.countThrottles(ctx, k)

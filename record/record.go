@@ -118,7 +118,7 @@ const keepUnused = 24 * time.Hour
 type backend struct {
 	store     Store
 	traits    driver.Traits
-	memory    memory
+	keyCache  keyCache
 	intervals pace.Intervals
 	format
 	throttled atomic.Pointer[time.Time] // when the store was last seen to rate-limit writes per key; nil if never
@@ -133,7 +133,7 @@ func New(s Store, t driver.Traits) driver.Backend {
 }
 
 func newBackend(s Store, t driver.Traits, i pace.Intervals) *backend {
-	return &backend{store: s, traits: t, intervals: i, memory: memory{newPolicy: pace.New}}
+	return &backend{store: s, traits: t, intervals: i, keyCache: keyCache{newPolicy: pace.New}}
 }
 
 // Traits implements driver.Backend.
@@ -150,9 +150,9 @@ func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	if !b.traits.Blocks {
 		c.Block = 1
 	}
-	r := &request{lane: asking, change: change{op: acquireOp, claim: c}}
+	r := &request{lane: acquireLane, change: change{op: acquireOp, claim: c}}
 	if c.Downgrade {
-		r.lane = holding
+		r.lane = holderLane
 	}
 	return b.submit(ctx, r)
 }
@@ -162,19 +162,19 @@ func (b *backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, erro
 	if err := driver.ValidateTTL("TTL", c.TTL, b.traits); err != nil {
 		return driver.Grant{}, err
 	}
-	return b.submit(ctx, &request{lane: holding, change: change{op: renewOp, claim: c}})
+	return b.submit(ctx, &request{lane: holderLane, change: change{op: renewOp, claim: c}})
 }
 
 // Release implements driver.Backend.
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
-	r := &request{lane: holding, change: change{op: releaseOp, claim: c}}
+	r := &request{lane: holderLane, change: change{op: releaseOp, claim: c}}
 	_, err := b.submit(ctx, r)
 	return r.released(err)
 }
 
 // Revoke implements driver.Backend.
 func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) error {
-	r := &request{lane: holding, change: change{op: revokeOp, claim: driver.Claim{Key: key, ID: id}, notice: n}}
+	r := &request{lane: holderLane, change: change{op: revokeOp, claim: driver.Claim{Key: key, ID: id}, notice: n}}
 	_, err := b.submit(ctx, r)
 	return r.revoked(n, err)
 }

@@ -52,11 +52,11 @@ func (h history) same(other history) bool {
 	return len(h.Writes) > 0 && h.Serial == other.Serial && slices.Equal(h.Writes, other.Writes)
 }
 
-// outran reports whether h can no longer show if the last write of sent succeeded. A history keeps
+// hasDropped reports whether h can no longer show if the last write of sent succeeded. A history keeps
 // only the latest maxWrites IDs, so after that many further writes the ID would have been dropped.
 // A much larger gap between the serials means something else: the record was recreated (see
 // maxSerialGap).
-func (h history) outran(sent history) bool {
+func (h history) hasDropped(sent history) bool {
 	return h.Serial >= sent.Serial+maxWrites && h.Serial < sent.Serial+maxSerialGap
 }
 
@@ -68,7 +68,7 @@ func (h history) outran(sent history) bool {
 // uses found instead of loading the record, except in two cases:
 //   - found still has the old version, so it was read before the conflicting write.
 //   - The swap was slow, so the clock reading in found is too imprecise.
-func (b *backend) wrote(ctx context.Context, k *known, found Record, sent time.Time, l *line, batch []*request) (bool, error) {
+func (b *backend) wrote(ctx context.Context, k *keyState, found Record, sent time.Time, l *line, batch []*request) (bool, error) {
 	var err error
 	if found.Now.IsZero() || found.Version == k.version || time.Since(sent) > slowSwap*k.trip() {
 		err = b.load(ctx, k)
@@ -101,7 +101,7 @@ func (b *backend) wrote(ctx context.Context, k *known, found Record, sent time.T
 // retried once. If the store stays down, checkRefusal returns err unchanged. Reporting an unknown
 // outcome there could hide a real loss: the caller would retry its release, get ErrLost, and assume
 // that its first try had released the lock.
-func (b *backend) checkRefusal(ctx context.Context, k *known, l *line, err error) error {
+func (b *backend) checkRefusal(ctx context.Context, k *keyState, l *line, err error) error {
 	if !errors.Is(err, driver.ErrRefused) {
 		return err
 	}
@@ -140,7 +140,7 @@ type swaps struct {
 // contains one of them, and s.forgotten if h no longer reaches back to one of them.
 func (s *swaps) find(h history) {
 	s.wrote = s.wrote || slices.ContainsFunc(s.failed, h.has)
-	s.forgotten = s.forgotten || slices.ContainsFunc(s.failed, h.outran)
+	s.forgotten = s.forgotten || slices.ContainsFunc(s.failed, h.hasDropped)
 }
 
 // unsure reports whether one of r's swaps may have been applied. If so, r must not fail with

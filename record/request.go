@@ -16,17 +16,17 @@ import (
 type lane int
 
 const (
-	holding lane = iota // renewals, releases, revocations and downgrades, which grant nothing
-	asking              // acquires
-	staying             // acquires of waiters in the in-memory backlog; batched separately, they need no swap that could fail
-	looking             // polls from Wait, which write nothing
+	holderLane  lane = iota // renewals, releases, revocations and downgrades, which grant nothing
+	acquireLane             // acquires
+	backlogLane             // acquires of waiters in the in-memory backlog; batched separately, they need no swap that could fail
+	pollLane                // polls from Wait, which write nothing
 	lanes
 )
 
 // A request is one backend call that is waiting for its key's owner to serve it.
 type request struct {
 	change
-	look *look // set instead of an op, for a request in the lane named looking
+	poll *poll // set instead of an op, for a request in pollLane
 	lane lane
 	came time.Time
 	ctx  context.Context
@@ -40,8 +40,8 @@ type request struct {
 
 // attempts holds the results of a request's attempts so far.
 type attempts struct {
-	result   result // the last attempt's result, which is valid only once the store has confirmed the record
-	loadedBy *known // set if this cache has loaded the record since the request arrived
+	result   result    // the last attempt's result, which is valid only once the store has confirmed the record
+	loadedBy *keyState // set if this cache has loaded the record since the request arrived
 	swaps    swaps
 	stall    stall
 	backoffs int
@@ -49,9 +49,9 @@ type attempts struct {
 
 func (r *request) kind() pace.Kind {
 	switch {
-	case r.lane == asking:
+	case r.lane == acquireLane:
 		return pace.Acquire
-	case r.lane == staying:
+	case r.lane == backlogLane:
 		return pace.Staying
 	case r.op == releaseOp && r.claim.Grant.Token == 0:
 		return pace.Withdrawal
@@ -63,19 +63,19 @@ func (r *request) kind() pace.Kind {
 // request may move from a stuck owner to a spare one. A waiter's must not, because its place may
 // exist only in the first owner's backlog.
 func (r *request) holderTTL() time.Duration {
-	if r.lane != holding || r.kind() != pace.OfHolder {
+	if r.lane != holderLane || r.kind() != pace.OfHolder {
 		return 0
 	}
 	return r.claim.TTL
 }
 
-// A resting is an internal error that tells submit to retry the request after this duration.
-type resting time.Duration
+// A retryAfter is an internal error that tells submit to retry the request after this duration.
+type retryAfter time.Duration
 
-func (resting) Error() string { return "writes to the key are paused" }
+func (retryAfter) Error() string { return "writes to the key are paused" }
 
-// rest sleeps for d. If the caller gives up first, it returns the error for r.
-func (r *request) rest(d time.Duration) error {
+// sleep sleeps for d. If the caller gives up first, it returns the error for r.
+func (r *request) sleep(d time.Duration) error {
 	err := workers.Sleep(r.ctx, d)
 	if err == nil || r.unsure() { // after a swap that may have been applied, the error must not be ErrRefused
 		return err

@@ -18,15 +18,15 @@ type snapshot struct {
 	reading                  // the latest reading of the store's clock
 	next      <-chan reading // delivers the clock reading that readAhead is fetching in the background; nil if there is none
 
-	rival      time.Time // when a load last showed that another client had written the record
-	othersLast uint64    // the highest token that another client may have received, according to the record
+	otherWriteSeen time.Time // when a load last showed that another client had written the record
+	othersLast     uint64    // the highest token that another client may have received, according to the record
 }
 
 const (
-	maxAge = 5 * time.Second  // an older snapshot is reloaded, in case the store's clock was changed
-	drift  = 100              // the rates of our clock and the store's differ by at most 1/drift
-	slew   = 1000             // the local wall and monotonic clocks differ in rate by at most 1/slew; a larger gap means that the machine slept
-	nap    = time.Millisecond // an extra gap that is tolerated, because the two local clocks are not read at the same instant
+	maxAge       = 5 * time.Second  // an older snapshot is reloaded, in case the store's clock was changed
+	drift        = 100              // the rates of our clock and the store's differ by at most 1/drift
+	slew         = 1000             // the local wall and monotonic clocks differ in rate by at most 1/slew; a larger gap means that the machine slept
+	clockReadGap = time.Millisecond // an extra gap that is tolerated, because the two local clocks are not read at the same instant
 )
 
 // A storeTime is an estimate of the store's clock, as the range from earliest to earliest+slack.
@@ -42,7 +42,7 @@ type storeTime struct {
 // is not fresh, or if the estimate would expire a claim: only a time that the store has actually
 // reported may do that.
 func (s *snapshot) estimate() (now storeTime, usable bool) {
-	s.adopt()
+	s.useReadAhead()
 	if now = s.clock(); !s.fresh() {
 		return now, false
 	}
@@ -73,7 +73,7 @@ func (s *snapshot) fresh() bool {
 	// The monotonic clock stops while the machine sleeps, and the wall clock does not, so their
 	// difference is the time slept. It is also nonzero if the wall clock was set.
 	slept := now.Round(0).Sub(s.wall) - awake
-	return awake < maxAge && slept.Abs() <= nap+awake/slew
+	return awake < maxAge && slept.Abs() <= clockReadGap+awake/slew
 }
 
 func (s *snapshot) forget() { s.confirmed = time.Time{} }
@@ -94,7 +94,7 @@ func (s *snapshot) keep(key string, r Record, clock reading) error {
 		} else if !s.line.history.same(l.history) {
 			// Another client has written the record. Compare the IDs of the latest writes to detect
 			// that, and not the bytes: on an [Objects] store, r.State differs on every load.
-			s.othersLast, s.rival = l.Last, clock.at
+			s.othersLast, s.otherWriteSeen = l.Last, clock.at
 		}
 		s.line, s.version, s.state = l, r.Version, r.State
 	}

@@ -11,10 +11,10 @@ import (
 // A stall tracks a period in which the store has rejected every swap that would grant a request,
 // although nobody else got the lock.
 type stall struct {
-	since   time.Time
-	last    uint64    // the last token
-	rival   time.Time // snapshot.rival when the last swap failed
-	repeats int       // swaps that failed although no other client had written
+	since          time.Time
+	last           uint64    // the last token
+	otherWriteSeen time.Time // snapshot.otherWriteSeen when the last swap failed
+	repeats        int       // swaps that failed although no other client had written
 }
 
 // slowCommit is how long a stall can be explained by another client's write that is not committed
@@ -40,10 +40,10 @@ func (s *snapshot) dropStalled(batch []*request, clock time.Time) (others []*req
 func (s *stall) note(ctx context.Context, found *snapshot) bool {
 	if s.since.IsZero() || s.last != found.line.Last {
 		*s = stall{since: time.Now(), last: found.line.Last}
-	} else if s.rival.Equal(found.rival) {
+	} else if s.otherWriteSeen.Equal(found.otherWriteSeen) {
 		s.repeats++
 	}
-	s.rival = found.rival
+	s.otherWriteSeen = found.otherWriteSeen
 	patience := slowCommit
 	if deadline, ok := ctx.Deadline(); ok {
 		patience = min(patience, deadline.Sub(s.since)/2)

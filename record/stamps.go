@@ -22,7 +22,7 @@ const (
 	// forever caps stamp.Span, so that expiry times, in nanoseconds since 1970, can't overflow.
 	forever = 100 * 365 * 24 * time.Hour
 
-	maxWatched = 16 * maxKnown // the most keys whose stamps are tracked
+	maxWatched = 16 * maxNewKeys // the most keys whose stamps are tracked
 )
 
 // age returns a lower bound on the age of s, provided that either the servers' or the clients'
@@ -102,8 +102,8 @@ func (c *clocks) watch(key string, claims []stampedEntry, date time.Time) {
 	made := make(map[string]time.Time)
 	for _, e := range claims {
 		at := now.Add(-e.Stamp.age(date, wall))
-		if known, ok := c.made[key][e.Stamp.Write]; ok && known.Before(at) {
-			at = known
+		if keyState, ok := c.made[key][e.Stamp.Write]; ok && keyState.Before(at) {
+			at = keyState
 		}
 		made[e.Stamp.Write] = at
 	}

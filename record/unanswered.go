@@ -45,7 +45,7 @@ func (s *unansweredWrites) settle(key string, u *unanswered) {
 func (s *unansweredWrites) remember(key string, u *unanswered) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.byKey == nil || len(s.byKey) >= maxKnown { // forget all when full; a late grant then stays until its TTL expires
+	if s.byKey == nil || len(s.byKey) >= maxNewKeys { // forget all when full; a late grant then stays until its TTL expires
 		s.byKey = make(map[string]*unanswered)
 	}
 	s.byKey[key] = u

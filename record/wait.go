@@ -14,8 +14,8 @@ import (
 // Wait implements driver.Backend. It starts to watch before it loads the record, so it
 // misses no change.
 func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError) error {
-	k := b.memory.enter(seat{key: c.Key})
-	defer b.memory.leave(k)
+	k := b.keyCache.enter(ownerID{key: c.Key})
+	defer b.keyCache.leave(k)
 	if d := k.pauses.left(c.ID); d > 0 {
 		return workers.Sleep(ctx, d) // the claim is backing off; its next Acquire tries to join the queue again
 	}
@@ -51,8 +51,8 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError)
 				recent = 0
 			}
 		}
-		s := &look{recent: recent}
-		if _, err := b.submit(ctx, &request{lane: looking, change: change{claim: c}, look: s}); err != nil || s.ready {
+		s := &poll{recent: recent}
+		if _, err := b.submit(ctx, &request{lane: pollLane, change: change{claim: c}, poll: s}); err != nil || s.ready {
 			return err
 		}
 		wasFar := far
@@ -85,26 +85,26 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError)
 	}
 }
 
-// A look is a waiter's poll of its position in the queue. It writes nothing, and its result is only
+// A poll is a waiter's check of its position in the queue. It writes nothing, and its result is only
 // a hint.
-type look struct {
+type poll struct {
 	recent time.Duration // use the cached record if it was confirmed this recently
 	ready  bool
 	pace.Sight
 }
 
-var errSlowLook = errors.New("the store did not respond to a waiter's poll")
+var errSlowPoll = errors.New("the store did not respond to a waiter's poll")
 
-// answerLooks serves a batch of waiters' polls, as backend.commit serves other requests.
-func (b *backend) answerLooks(ctx context.Context, k *known, batch []*request) (again []*request) {
+// servePolls serves a batch of waiters' polls, as backend.commit serves other requests.
+func (b *backend) servePolls(ctx context.Context, k *keyState, batch []*request) (again []*request) {
 	age := time.Since(k.confirmed)
 	now, usable := k.estimate()
-	if !usable || slices.ContainsFunc(batch, func(r *request) bool { return age >= r.look.recent }) {
-		ctx, cancel := context.WithTimeoutCause(ctx, pace.LookTimeout(k.slowLooks, k.trip()), errSlowLook)
+	if !usable || slices.ContainsFunc(batch, func(r *request) bool { return age >= r.poll.recent }) {
+		ctx, cancel := context.WithTimeoutCause(ctx, pace.LookTimeout(k.slowPolls, k.trip()), errSlowPoll)
 		defer cancel()
 		switch err := b.load(ctx, k); {
-		case err != nil && errors.Is(workers.Why(ctx), errSlowLook):
-			k.slowLooks++
+		case err != nil && errors.Is(workers.Why(ctx), errSlowPoll):
+			k.slowPolls++
 			return batch
 		case err != nil:
 			fail(batch, refused(err))
@@ -118,14 +118,14 @@ func (b *backend) answerLooks(ctx context.Context, k *known, batch []*request) (
 	l := k.line.clone()
 	at := l.at(now.earliest)
 	end, _ := l.NextExpiry() // if the record has no claims, every waiter is ready, and end is unused
-	sight := pace.Sight{Grants: l.Last, Expiry: end - at.Clock, Trip: k.trip(), At: time.Now(), Busy: k.policy.Busy(k.trip())}
+	view := pace.Sight{Grants: l.Last, Expiry: end - at.Clock, Trip: k.trip(), At: time.Now(), Busy: k.policy.Busy(k.trip())}
 	queue := l.queue(k.inOrder(now.earliest))
 	k.waiters.Wake(queue)
 	for _, r := range batch {
-		sight.Place, sight.Queued = l.place(r.claim.ID)
+		view.Place, view.Queued = l.place(r.claim.ID)
 		// If the store's clock was set back, the line's clock stands still until a write records the
 		// step. Report the waiter as ready, so that its Acquire makes that write.
-		r.look.ready, r.look.Sight = l.setBack || queue.Ready(r.claim, at), sight
+		r.poll.ready, r.poll.Sight = l.setBack || queue.Ready(r.claim, at), view
 		r.done <- nil
 	}
 	return nil

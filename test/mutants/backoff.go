@@ -27,8 +27,8 @@ func backoffMutants() []mutant {
 		in("internal/pace/backoff.go", "a late holder gets no longer pause", "late && r.Kind != OfHolder", "late && false", "TestAWaiterBacksOffLongerForALateHolder"),
 		in("advice.go", "a pause ends with its request", "p.ends[id] = time.Now().Add(d)", "", "TestABackoffOutlastsItsRequest"),
 		in("internal/pace/pace.go", "an old lost swap counts", " || s.Sent.Sub(p.lastLost) > MaxBackoff", "", "TestAnOldLostSwapCausesNoBackoff"),
-		in("advice.go", "a request that pauses gets the answer of its lost swap", "k.putOff(r, a.Wait)", "r.done <- r.result.err", faults),
-		in("advice.go", "advice gives a result", "k.putOff(r, a.Wait)", "if r.result.fresh {\nr.done <- nil\ncontinue\n}\nk.putOff(r, a.Wait)", "TestRandomAdviceBreaksNoPromise"),
+		in("advice.go", "a request that pauses gets the answer of its lost swap", "k.postpone(r, a.Wait)", "r.done <- r.result.err", faults),
+		in("advice.go", "advice gives a result", "k.postpone(r, a.Wait)", "if r.result.fresh {\nr.done <- nil\ncontinue\n}\nk.postpone(r, a.Wait)", "TestRandomAdviceBreaksNoPromise"),
 		in("internal/pace/waiter.go", "all waiters watch", "i.watchBringsRecord && place > nearPlaces && ", "false && ", front),
 		in("wait.go", "a watch goes on while the record grows", "if far {\n\t\t\tunwatch()", "if far {", front),
 

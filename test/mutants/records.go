@@ -16,7 +16,7 @@ func recordMutants() []mutant {
 		in("decide.go", "a TTL counts from the earliest time that the store may have", "earliest.Clock + now.slack,", "earliest.Clock,", "TestAClaimLastsForItsTTLIfTheClockIsKnownRoughly"),
 		in("snapshot.go", "a claim ends by the latest time that the store may have", "e.Expires <= latest }", "e.Expires <= latest && false }", "TestAClaimEndsOnlyByTheClockOfTheStore"),
 		in("snapshot.go", "a reading of the clock never gets old", "return awake < maxAge && ", "return ", "TestARenewalLearnsThatTheClockWasSet"),
-		in("snapshot.go", "a reading of the clock outlasts a sleep", "slept.Abs() <= nap+awake/slew", "slept == slept+0*nap", "TestAClaimLastsForItsTTLAfterTheMachineHasSlept"),
+		in("snapshot.go", "a reading of the clock outlasts a sleep", "slept.Abs() <= clockReadGap+awake/slew", "slept == slept+0*clockReadGap", "TestAClaimLastsForItsTTLAfterTheMachineHasSlept"),
 		in("clock.go", "a reading allows for too little drift", "since/drift", "since/slew", "TestAClaimLastsForItsTTLIfTheStoresClockIsFast"),
 		in("snapshot.go", "a slow read is a clock that was set back", "clock.catchUp(behind)", "clock.catchUp(0*behind)", "TestASlowReadIsNoClockThatWasSetBack"),
 		in("line.go", "the last token is not stored", "Last: l.Last, ", "", "TestAClockThatIsSetBackDelaysNobody"),
