@@ -22,15 +22,14 @@ import (
 var (
 	loadFactor = flag.Float64("load", 0.5, "BenchmarkRecovery: the arrival rate, as a fraction of the capacity")
 	attempts   = flag.Int("attempts", 0, "BenchmarkRecovery: the ConcurrentAttempts of each client")
+	longest    = flag.Int("longest", 7, "BenchmarkRecovery: the longest recovery to wait for, in seconds")
 )
 
-// The schedule of a row, in seconds. The leaders' first renewal falls into the freeze, and without
-// it their leases expire before lastSecond.
+// The schedule of a row, in seconds. The leaders' first renewal falls into the freeze.
 const (
-	freezeAt   = 5
-	thawAt     = freezeAt + 8
-	lastSecond = thawAt + 20
-	stableFor  = 4 // a row ends early after so many good seconds
+	freezeAt  = 5
+	thawAt    = freezeAt + 8
+	stableFor = 3 // so many good seconds in a row show a recovery
 )
 
 const (
@@ -88,8 +87,10 @@ func measureRecovery(b *testing.B, f *fleet, store freezable) string {
 
 	atRisk := func(l *pawl.Lease) bool { return l.Valid() && l.Deadline().Before(elected.Add(pawl.DefaultTTL)) }
 	var recovery [loads]int
-	end := thawAt
-	for end < lastSecond && (end-thawAt < slices.Max(recovery[:])+stableFor || slices.ContainsFunc(leases, atRisk)) {
+	undecided := func(elapsed int) bool {
+		return slices.ContainsFunc(recovery[:], func(r int) bool { return r <= *longest && elapsed < r+stableFor })
+	}
+	for end := thawAt; undecided(end-thawAt) || slices.ContainsFunc(leases, atRisk); {
 		end++
 		a.runUntil(ctx, end+1) // the callers before end are now served, or late
 		for load := range loads {
@@ -105,8 +106,8 @@ func measureRecovery(b *testing.B, f *fleet, store freezable) string {
 		if load >= f.loads {
 			return "–"
 		}
-		if recovery[load] > lastSecond-thawAt-stableFor {
-			return fmt.Sprint(">", lastSecond-thawAt-stableFor)
+		if recovery[load] > *longest {
+			return fmt.Sprint(">", *longest)
 		}
 		return fmt.Sprint(recovery[load])
 	}
@@ -212,7 +213,7 @@ type arrivals struct {
 	next    int // the number of the next caller
 	active  atomic.Int64
 	callers sync.WaitGroup
-	tallies [lastSecond + 1][loads]tally // by the second of arrival
+	tallies []*[loads]tally // by the second of arrival
 }
 
 type tally struct {
@@ -223,6 +224,9 @@ type tally struct {
 // runUntil starts the callers that are due before second. A caller's latency counts from when it was
 // due, so a generator that falls behind hides nothing.
 func (a *arrivals) runUntil(ctx context.Context, second int) {
+	for len(a.tallies) < second {
+		a.tallies = append(a.tallies, new([loads]tally))
+	}
 	for end := time.Duration(second) * time.Second; ; a.next++ {
 		n, due := a.next, time.Duration(float64(a.next)/a.rate*float64(time.Second))
 		time.Sleep(min(due, end) - time.Since(a.began))
