@@ -71,6 +71,9 @@ func measureRecovery(b *testing.B, f *fleet, store freezable) string {
 		f.capacity(500 * time.Millisecond) // warms up the server and the pools
 		a.rate = f.capacity(1500*time.Millisecond) * *loadFactor
 	}
+	if a.rate <= 0 {
+		b.Fatal("no caller was served while the capacity was measured: is the machine busy?")
+	}
 	leases := f.elect(b)
 	elected := time.Now()
 	ctx, cancel := context.WithCancel(b.Context())
