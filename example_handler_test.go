@@ -28,7 +28,7 @@ func ExampleLock_TryAcquire_handler() {
 			return
 		}
 		defer lease.Release(r.Context())
-		pay(lease.Context(r.Context()))
+		pay(lease.Context(context.WithoutCancel(r.Context()))) // a disconnect must not interrupt the payment
 	}
 
 	post := func() int {

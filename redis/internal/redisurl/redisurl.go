@@ -84,7 +84,7 @@ func (l Library) parameters() []storeurl.Parameter {
 			{Name: "sentinel_password", Secret: true, Variable: "PAWL_SENTINEL_PASSWORD"},
 			{Name: "sentinelMasterId"},
 			{Name: "password", Secret: true, Read: readPassword},
-			opening.Span("quarantine", "60s", "Redis, except Cluster: how long a server grants no locks after possible data loss; use the longest --ttl of any client"),
+			opening.Span("quarantine", "60s", "Redis, except Cluster: how long a server grants no locks after possible data loss; use the longest --ttl plus any min-replicas-max-lag"),
 			{Name: "prefix", Form: "prefix=lock:", Help: "Redis: the key prefix; all clients of a lock must use the same one"},
 			{Name: "retention", Form: "retention=day|short", Read: opening.Choice(opening.As("retention"), map[string]string{"auto": "auto", "day": "day", "short": "short"}),
 				Help: "Redis: how long the server keeps a released key's last token; by default a day for a process's first hundred keys, and 10s for others"},
