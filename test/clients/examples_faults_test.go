@@ -142,7 +142,8 @@ func scrapeAllWorkers(r *faultRun) error {
 	}
 	// Each worker has taken this lock once, whereas one worker might get all requests.
 	const schema = `pawl_acquire_total{class="schema",result="acquired"}`
-	if got := r.a.metric(schema) + r.b.metric(schema); got != workers {
+	locksSchema := r.example.name != "gohttp" // which uses an advisory lock
+	if got := r.a.metric(schema) + r.b.metric(schema); locksSchema && got != workers {
 		return fmt.Errorf("%w: got %d of %d workers", errMetrics, got, workers)
 	}
 	before := r.metric("pawl_acquire_total")
