@@ -13,6 +13,8 @@ func doctorMutants() []mutant {
 	return []mutant{
 		in("redis/sentinels.go", "a stale sentinel", "len(runIDs) > 1", "len(runIDs) > 2", sentinels),
 		in("redis/sentinels.go", "a silent, unlisted sentinel", "unheard && e.peerOfAll(s.runID)", "false", sentinels),
+		in("redis/sentinels.go", "an unsupported command", "return err // CKQUORUM", "// CKQUORUM", "TestUnseenSentinelCommands"),
+		in("redis/sentinels.go", "no list of replicas", "{ return s.err == nil }", "{ return true }", "TestUnseenSentinelCommands"),
 		in("redis/sentinels.go", "priority 0", `return p == "0"`, "return false", sentinels),
 		in("redis/guarantees.go", "a replica that refuses the doctor", "p.replica == nil && cell.Answer == doctor.Yes", "false", sentinels),
 		in("redis/guarantees.go", "a replica that is down", "if e.missesServer() {", "if false {", "TestUnseenReplicaThatIsDown"),

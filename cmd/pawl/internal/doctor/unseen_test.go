@@ -108,6 +108,20 @@ func TestUnseenReplicaThatIsDown(t *testing.T) {
 	verdict(t, url, "REDIS-NODES", doctor.Unknown, "exclusive", doctor.Unsure)
 }
 
+// A proxy or an emulated sentinel may answer only what a client needs to find the master.
+func TestUnseenSentinelCommands(t *testing.T) {
+	t.Parallel()
+	s := startWithMinReplicas(t, "", strings.Fields("0 0"))
+	addr := testserver.StartLookalike(t, s.Sentinels[0].Addr, func(words []string) []string {
+		if words[0] == "SENTINEL" && (words[1] == "replicas" || words[1] == "ckquorum") {
+			words[1] = "unsupported"
+		}
+		return words
+	})
+	run(t, s.Servers[0], "ACL SETUSER masteronly on >secret ~* &* +@all")
+	verdict(t, "redis+sentinel://masteronly:secret@"+addr+"/"+s.Name, "REDIS-FAILOVER", doctor.Warn, "fencing", doctor.Yes)
+}
+
 func TestUnseenRedlockNode(t *testing.T) {
 	t.Parallel()
 	var url string

@@ -149,7 +149,7 @@ func (e *exam) whenCut(servers []*server) doctor.Cell {
 			return doctor.Breaks("a partitioned master continues to grant locks (REDIS-REPLICAS)")
 		}
 		if s.config == nil {
-			return doctor.Cell{Answer: doctor.Unsure, Why: "the server does not report min-replicas-max-lag (REDIS-REPLICAS)"}
+			return doctor.Cell{Answer: doctor.Unsure, Why: "the server does not report min-replicas-max-lag: run the doctor as a user with +config|get (REDIS-REPLICAS)"}
 		}
 		if !e.sentinels() && s.required() < half(s.connected()) { // whatever promotes a replica may give it this value
 			return doctor.Breaks(twoMastersGrant)

@@ -22,7 +22,7 @@ import (
 type sentinel struct {
 	addr  string
 	runID string // as its peers know it; "" if the URL lists it
-	err   error  // why it names no master
+	err   error  // why its report is missing or incomplete
 
 	masterAddr      string
 	master          doctor.Fields // empty if that is denied
@@ -99,8 +99,11 @@ func (e *exam) readSentinel(ctx context.Context, s *sentinel, config *tls.Config
 	}
 	master, replicas, peers := client.Master(ctx, name), client.Replicas(ctx, name), client.Sentinels(ctx, name)
 	s.master, s.replicas, s.peers = master.Val(), replicas.Val(), peers.Val()
+	if err := unlessDenied(replicas.Err(), "replicas"); err != nil {
+		return err // CKQUORUM would fail too, which says nothing about the quorum
+	}
 	s.quorumErr = unlessDenied(client.CkQuorum(ctx, name).Err(), "ckquorum")
-	return cmp.Or(unlessDenied(master.Err(), "master"), unlessDenied(replicas.Err(), "replicas"), unlessDenied(peers.Err(), "sentinels"))
+	return cmp.Or(unlessDenied(master.Err(), "master"), unlessDenied(peers.Err(), "sentinels"))
 }
 
 // addressOf returns the address of a server that a sentinel or a master describes.
@@ -147,13 +150,14 @@ func (e *exam) sentinelFailover(ctx context.Context, servers []*server) {
 		quorumErr = cmp.Or(quorumErr, s.quorumErr)
 		denied = append(denied, s.denied...)
 	}
+	heard := slices.ContainsFunc(e.monitors, func(s *sentinel) bool { return s.err == nil })
 	announced := slices.ContainsFunc(e.monitors, (*sentinel).mayHaveReplica)
 	candidates, known := e.candidates(servers)
 	switch n := len(e.URL.Hosts); {
 	case quorumErr != nil:
 		e.noFailover = true
 		e.Found(redisFailover, doctor.Fail, "", "start the sentinels that are down, and run at least three on separate machines", "no failover is possible: %v", quorumErr)
-	case !announced && candidates == 0:
+	case heard && !announced && candidates == 0:
 		e.noFailover = true
 		e.Found(redisFailover, doctor.Fail, "", "REPLICAOF MASTER PORT on another server", "there is no replica that could take over")
 	case known && candidates == 0:
