@@ -12,9 +12,9 @@ import (
 // A lastRead caches a lock's queue for a group of waiters. Only linearizable reads update it, and
 // never a watch, so a grant may rely on it.
 //
-// No claim is ever inserted ahead of another, and a holder's weight never increases. However old a
-// read of the whole queue is, it therefore gives each claim in it an upper bound on what is ahead.
-// When a claim's turn comes, it needs to reread only the keys ahead of it that have changed.
+// No claim is ever inserted ahead of another, and a holder's share of the capacity never increases.
+// Even an old read of the whole queue therefore includes everything that can still block a claim in
+// it. When a claim's turn comes, it needs to reread only the keys ahead of it that have changed.
 type lastRead struct {
 	mu       sync.Mutex // held during the reads
 	revision int64      // etcd's revision at the last read of the whole queue; guarded by mu
@@ -26,9 +26,11 @@ type lastRead struct {
 // supports.
 const maxOps = 3
 
-// readUpTo returns the queue up to and including the waiter that h describes, with every claim that
-// may still be ahead of it. h only selects the keys to reread. If the cache is busy, or does not have
-// the claim as a waiter, the error is errChanged.
+// readUpTo updates the cache, and returns the queue from its head up to and including h's waiter. It
+// uses h only to choose which keys to reread, so a stale hint can't hide a claim that is ahead.
+//
+// It returns errChanged if another goroutine is updating the cache, or if the cache does not show the
+// claim as a waiter.
 func (r *lastRead) readUpTo(ctx context.Context, b *backend, lock string, h *hint) (*line, error) {
 	if !r.mu.TryLock() {
 		return nil, errChanged // don't wait for another goroutine's read, which may hang
@@ -94,7 +96,7 @@ func (r *lastRead) readKeys(ctx context.Context, b *backend, lock string, entrie
 			if i, _ := r.index(&e); len(now.entries) == 1 && now.entries[0].create == e.create {
 				r.entries[i] = now.entries[0]
 			} else { // the claim has left, or has rejoined at the end of the queue
-				copy(r.entries[1:], r.entries[:i]) // delete entry i by shifting those ahead, which are fewer than those behind
+				copy(r.entries[1:], r.entries[:i]) // delete entry i by shifting those ahead, which are usually fewer than those behind
 				r.entries = r.entries[1:]
 			}
 		}

@@ -25,9 +25,12 @@ func ask[T any](ctx context.Context, b *backend, send sender[T]) (T, error) {
 }
 
 // exchange sends a request, and returns the first response. Until one arrives it sends duplicates
-// (hedged requests), the first after hedgeDelay(ctx, n). Each goes to another member, so an
-// unresponsive member uses up only a part of the timeout. Every second duplicate uses a [spareConn].
-// Earlier ones are not cancelled, because all members may be slow.
+// (hedged requests). Each goes to another member, so an unresponsive member uses up only a part of
+// the timeout. Every second duplicate uses a separate connection (a [spareConn]), in case the
+// client's own is dead. Earlier requests are not cancelled, because all members may be slow.
+//
+// The first duplicate is due after hedgeDelay(ctx, n). The result repeated is true if that delay has
+// passed, so that a duplicate may have been sent.
 //
 // Duplicates make a slow store slower, so the delays between them never shrink, and a [hedgePause]
 // postpones the first.
@@ -77,8 +80,9 @@ func exchange[T any](ctx context.Context, b *backend, n int, send sender[T]) (v 
 	got, failure := send(open, b.connection())
 	answer(got, failure)
 	timer.Stop()
-	// A timeout pauses hedging only if a spare connection was tried. Otherwise one pause could follow
-	// another, and no request would ever leave a dead connection.
+	// Start a hedge pause if the original request got a response. After a timeout, start one only if
+	// a spare connection was tried too. On a dead connection, each timeout would otherwise start
+	// another pause, and no request would ever get to try a spare.
 	if answered(failure) || triedSpare.Load() && driver.Late(ctx) != nil {
 		b.hedgePause.restart(time.Since(began))
 	}
@@ -93,8 +97,9 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// hedgeDelay returns how long to wait before the next duplicate, after n unanswered requests. It is at
-// most a fifth of the time that ctx has left at first, and a larger part later.
+// hedgeDelay returns how long to wait before the next duplicate, after n unanswered requests. The
+// delay starts at one second, and doubles with n. If ctx has a deadline, the delay is capped at a
+// fraction of the remaining time: a fifth for n = 0, rising to a half. It is never below 20 ms.
 func hedgeDelay(ctx context.Context, n int) time.Duration {
 	wait := time.Second << min(n, 6)
 	if d, ok := ctx.Deadline(); ok {
@@ -112,8 +117,9 @@ func (b *backend) write(ctx context.Context, still []clientv3.Cmp, then ...clien
 	return b.writeOrRead(ctx, still, then, nil)
 }
 
-// writeOrRead is write with other operations for the case that the conditions are false.
-// Then it returns their response with the error. Without a response the outcome is unknown.
+// writeOrRead is like [backend.write], but the transaction has an Else branch, the argument
+// otherwise. If the conditions are false, it returns both that branch's response and errChanged. A
+// nil response means that the transaction may or may not have been applied.
 func (b *backend) writeOrRead(ctx context.Context, still []clientv3.Cmp, then, otherwise []clientv3.Op) (*clientv3.TxnResponse, error) {
 	resp, repeated, err := exchange(ctx, b, 1, skipLeaderless(b, false, func(ctx context.Context, c connection) (*clientv3.TxnResponse, error) {
 		return c.Txn(ctx).If(still...).Then(then...).Else(otherwise...).Commit()
@@ -155,7 +161,7 @@ func (b *backend) attach(ctx context.Context, key string, lease clientv3.LeaseID
 	return 0, notMade, err
 }
 
-// query makes a transaction that only reads, at one revision. It is linearizable.
+// query runs the reads in one linearizable transaction, so they all see the same revision.
 func (b *backend) query(ctx context.Context, gets ...clientv3.Op) (*clientv3.TxnResponse, error) {
 	return ask(ctx, b, func(ctx context.Context, c connection) (*clientv3.TxnResponse, error) {
 		return c.Txn(ctx).Then(gets...).Commit()

@@ -2,10 +2,10 @@ package etcd
 
 import "time"
 
-// A new etcd leader resets the TTL of every lease, which would restart every period. A release with
-// a Keep therefore also stores the period's wall-clock expiry (its date) and the current Raft term.
-// The date applies once the term differs: an election raises the term, and restoring a snapshot can
-// lower it.
+// A release with [driver.Claim].Keep leaves the lock held for a period, which an etcd lease measures.
+// A new etcd leader resets the TTL of every lease, which would restart that period. The release
+// therefore also stores the period's wall-clock expiry (its date) and the current Raft term. The date
+// applies once the term differs: an election raises the term, and restoring a snapshot can lower it.
 //
 // The date comes from a client's clock, which may be wrong. That can't cause a second holder, because
 // a kept claim's holder has finished, and nobody can renew the claim. A date must never expire any

@@ -194,8 +194,9 @@ func (b *backend) left(ctx context.Context, e *entry) time.Duration {
 	return time.Duration(min(max(resp.TTL, 0)+1, max(resp.GrantedTTL, 1))) * time.Second // resp.TTL is -1 if the lease no longer exists
 }
 
-// lost returns the error for the claim id, which was granted and no longer holds. Its reason is the
-// argument otherwise, unless l shows a forced release or another exclusive holder.
+// lost returns the error for the claim id, which was granted and no longer holds. The reason is
+// Forced if l shows a forced release, and Stolen if it shows another exclusive holder. The argument
+// "otherwise" is the default reason.
 func (l *line) lost(id, otherwise string) *driver.LostError {
 	if l.notice != nil && l.notice.Force {
 		return &driver.LostError{Reason: driver.Forced, Notice: l.notice}

@@ -52,9 +52,9 @@ func (n names) parse(key string) (lock, last string, ok bool) {
 	return lock, key[slash+1:], ok && lock != ""
 }
 
-// leaseID draws a number like the ID of a lease from that of a claim, so that the
-// key of a claim is found again when the answer was lost. IDs of claims carry
-// 128 random bits; 63 of their hash keep any two apart that live at one time.
+// leaseID hashes a lock's name and a claim ID to a number in the format of an etcd lease ID. The
+// claim's key ends with that number, so a retry finds the key after a lost response. Claim IDs have
+// 128 random bits, and 63 bits of hash are enough to distinguish the claims that exist at one time.
 func leaseID(lock, id string) clientv3.LeaseID {
 	h := sha256.New()
 	fmt.Fprintf(h, "%d/%s%s", len(lock), lock, id)

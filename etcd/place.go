@@ -9,7 +9,8 @@ import (
 )
 
 // readAhead is like [backend.read], but omits the claims behind c if c is still waiting where it
-// joined the queue. Those claims can't be holders, and by c's turn they are nearly the whole queue.
+// joined the queue. That is safe, because no claim behind a waiter can be a holder. It saves reading
+// nearly the whole queue once c is near the head.
 func (b *backend) readAhead(ctx context.Context, c driver.Claim) (*line, error) {
 	if place, ok := b.places.get(leaseID(c.Key, c.ID)); ok {
 		resp, err := b.query(ctx, b.lineOps(c.Key, c.ID, clientv3.WithMaxCreateRev(place))...)

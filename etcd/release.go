@@ -63,7 +63,7 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 		}
 		switch {
 		case err != nil && !deleted:
-			return refused(err) // nothing was deleted; after "outcome unknown", the caller would mistake a lost lock for its own release
+			return refused(err) // say that nothing was deleted, or the caller's retry would treat a lost lock as released by this call
 		case err != nil:
 			return afterChange(err)
 		}

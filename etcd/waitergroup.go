@@ -95,7 +95,7 @@ func (a *attempt) readInGroup(ctx context.Context, q *sharedQueue, isNew bool) (
 	return l, err
 }
 
-// join puts a new claim at the end of the queue, and waits until the mirror has it.
+// join puts a new claim at the end of the queue, and waits briefly for the mirror to show it.
 func (a *attempt) join(ctx context.Context, m *mirror) error {
 	lease, _, err := a.lease(ctx)
 	if err != nil {

@@ -19,10 +19,10 @@ import (
 // A sessionDialer dials the servers and inspects the traffic, because the zk library exposes neither
 // the negotiated session timeout nor its heartbeats.
 //
-// It also closes a connection that stays unresponsive for long enough to endanger a lease, whereas the
-// library would wait for two thirds of the session timeout. The limit is shorter for the connect
-// request that resumes a session, because a server that is starting accepts connections and never
-// responds on them.
+// It also closes a connection that stays unresponsive for long enough to endanger a lease, whereas
+// the library would wait for two thirds of the session timeout. The connect request that resumes a
+// session may get an even shorter timeout, because a server that is starting accepts connections and
+// never responds on them.
 type sessionDialer struct {
 	tls          *tls.Config
 	ca           *opening.CAFile
@@ -91,8 +91,8 @@ func (l *sessionDialer) open(ctx context.Context, network, address string, limit
 	return l.secure(c, address, limit)
 }
 
-// handshake is the longest timeout of a TLS handshake, which takes a busy server longer than accepting
-// a connection.
+// handshake is the longest timeout of a TLS handshake. A busy server needs more time for a handshake
+// than for accepting a connection.
 const handshake = 5 * time.Second
 
 func (l *sessionDialer) secure(c net.Conn, address string, limit time.Duration) (net.Conn, error) {

@@ -101,7 +101,7 @@ func (b *backend) hadNoEffect(err error) bool {
 }
 
 // rejections are the servers with which TLS has failed because of a certificate, theirs or
-// ours, since any server last greeted us.
+// ours, since the last connect response from any server.
 type rejections struct {
 	mu  sync.Mutex
 	why map[string]error // by address; guarded by mu

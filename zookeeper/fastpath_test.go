@@ -259,7 +259,7 @@ func TestFastPath(t *testing.T) {
 		a, path := r.joined(c)
 		l, err := r.readKeyState("stale")
 		r.must(err)
-		r.cycle(ahead) // between the two reads of peek
+		r.cycle(ahead) // between the two reads of readKeyState
 		r.must(r.readKey(l))
 		if _, err := a.confirmFirst(l, path); !raced(err) {
 			r.must(err)

@@ -45,9 +45,10 @@ func unread(l *line, names []string) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return read[name] })
 }
 
-// fullReadDue reports whether the caller should read all nodes ahead of it, which one claim per key
-// does a few times per TTL. Another session's claim can be deleted only a TTL after it was first read.
-// Without these reads, dead waiters would expire one TTL after another, and not together.
+// fullReadDue reports whether the caller should read all nodes ahead of it. For each key, it returns
+// true to this session's claims at most four times per TTL. Another session's claim can be deleted
+// only a TTL after it was first read. Without these reads, n dead waiters would take n TTLs to
+// expire, instead of expiring together.
 func (b *backend) fullReadDue(key string, ttl time.Duration) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -53,9 +53,9 @@ func (s *heartbeats) answered(sent, at time.Time) {
 // lastSeenByLeader returns the send time of the latest heartbeat that has certainly reached the
 // leader, or the zero time if there is none.
 //
-// The leader must just have handled a request on this connection, sent no earlier than the argument
-// sent. Followers report at least once per tick, so the leader then also knows of every heartbeat that
-// was answered a tick before that.
+// Call it only after the leader has handled a request on this connection. The argument sent must be
+// no later than that request's send time. Followers report at least once per tick, so the leader
+// knows of every heartbeat that was answered at least one tick before sent.
 func (s *heartbeats) lastSeenByLeader(sent time.Time, tick time.Duration) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()

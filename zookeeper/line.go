@@ -351,7 +351,7 @@ func (l *line) room(i int, c driver.Claim) bool {
 
 // transientWaiter returns the first waiter ahead of position i, if it will soon stop waiting: it
 // either has room, or is a try, which leaves if it has none. The result is nil if there is no such
-// waiter, or if the holders alone leave c no room.
+// waiter, if it belongs to another program, or if the holders alone leave c no room.
 func (l *line) transientWaiter(i int, c driver.Claim) *entry {
 	for j, e := range l.entries[:i] {
 		if e.Token == 0 {

@@ -75,8 +75,8 @@ func created(st *zk.Stat) uint32 { return (uint32(st.Cversion) + uint32(st.NumCh
 // complete reports whether s includes every child that existed when the container node's Stat was st,
 // except those deleted since. If so, s can replace a new request for the children.
 //
-// This also covers a claim that has moved to another session, and whose old name is gone: the move
-// creates a node, which st counts.
+// If a claim has moved to another session since s was read, s lacks its new name. complete detects
+// that too, because the move creates a node, which st counts.
 func (s *listing) complete(st *zk.Stat) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,7 +169,8 @@ func (s *listing) index(number uint64) (int, bool) {
 }
 
 // inOrder sorts names by sequence number, which is their order of arrival. It returns false if that
-// order is unreliable: a name has another library's format, or the key's counter is near its maximum.
+// order is unreliable: a name has another library's format, two names have the same number, or the
+// key's counter is near its maximum.
 func inOrder(names []string) ([]numbered, bool) {
 	list := make([]numbered, len(names))
 	for i, name := range names {

@@ -16,15 +16,17 @@ import (
 // joinAndRead is like [attempt.join], and also reads the key's state in the same round trip. The
 // returned function waits for that state, which includes the new node.
 //
-// The reads are sent as soon as the create has been written to the connection, because a server
-// executes a session's requests in order. If they were sent earlier, the key's only child could be a
-// holder, and be mistaken for our node. If the connection breaks between the create and the reads,
-// then either the create fails, or the session has seen its response, after which no server shows it
-// an older state.
+// The reads must see the state after the create. Otherwise the key's only child could be a holder,
+// and be mistaken for our node. A server executes a session's requests in order, so the reads are
+// sent as soon as the create has been written to the connection.
 //
-// If the create is executed twice, the reads may run between the two executions. Their results can't
-// reveal that, because a recreated container node counts its versions and children from 0 again. The
-// reads are therefore repeated if the connection saw a duplicate create, or a response out of order.
+// A reconnect between the create and the reads is safe. If the create got no response, it fails, and
+// the reads are not used. If it got one, no server shows this session an older state.
+//
+// If the create is executed twice, the reads may run between the two executions, and miss the node
+// that the second one creates. Their results can't reveal that: the container node may have been
+// recreated meanwhile, which resets its version and child counters. The reads are therefore repeated
+// if the connection saw a duplicate create, or a response out of order.
 func (a *attempt) joinAndRead() (own string, keyState func() (*line, error), err error) {
 	var early func() (*line, error) // the reads that follow the latest create; on a new key, the first create fails
 	disorders := a.dialer.pipeline.disorders.Load()

@@ -125,8 +125,8 @@ func (b *backend) recordEnd(id, how string) {
 	b.pool.ended.Set(id, how)
 }
 
-// endReason returns why the claim id ended, if this process recently released or expired it. Otherwise
-// it returns "".
+// endReason returns why the granted claim id ended, if one of this client's sessions recently
+// released or expired it. Otherwise it returns "".
 func (b *backend) endReason(id string) string {
 	b.pool.mu.Lock()
 	defer b.pool.mu.Unlock()

@@ -46,7 +46,8 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 		case raced(err):
 		case b.endReason(c.ID) == released:
 			// The claim's node has been deleted, so any error comes from the later search for a
-			// duplicate node. It must not say that nothing was done.
+			// duplicate node. Report it as an unknown outcome, because a refusal would tell the
+			// caller that the release had no effect.
 			return retry.Unknown(b.explain(err))
 		default:
 			return b.explain(err)

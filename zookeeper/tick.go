@@ -8,10 +8,12 @@ import (
 	"github.com/pawlock/pawl/internal/zkprobe"
 )
 
-// tick returns how late the leader may learn of a heartbeat. Options.TickTime may be too small, so the
-// servers' value counts too. Until that is known, tick assumes the longest one that the session
-// timeout allows. That does not shorten the grants on a new connection, because the leader has handled
-// its connect request.
+// tick returns how late the leader may learn of a heartbeat. That is the greater of Options.TickTime
+// and the servers' tickTime, which is capped at half of heartbeatRetention.
+//
+// Until the servers' value is known, tick assumes the worst case, half the session timeout. That does
+// not shorten the grants on a new connection, because its connect request is a heartbeat that the
+// leader has certainly seen.
 func (b *backend) tick() time.Duration {
 	theirs := time.Duration(b.theirTick.Load())
 	if theirs == 0 {
@@ -20,8 +22,8 @@ func (b *backend) tick() time.Duration {
 	return max(b.o.TickTime, min(theirs, heartbeatRetention/2))
 }
 
-// learnTicks asks each newly connected server for its tickTime. That needs a second connection, so it
-// sleeps first, and a short-lived process never opens one.
+// learnTicks asks each newly connected server for its tickTime, which needs a second connection. It
+// sleeps before the first request, so that a short-lived process never opens that connection.
 func (b *backend) learnTicks() {
 	var asked *monitoredConn
 	for b.sleep(heartbeatRetention / 10) {

@@ -34,7 +34,8 @@ func (b *backend) waiterGroup(dir string) *waiterGroup {
 	return nil
 }
 
-// create makes the next node below dir, with a name that begins with stem. It returns its path.
+// create creates an ephemeral sequential node below dir, whose name begins with stem, and returns its
+// path. If the key has a waiter group, it adds the name to the group's listing.
 func (b *backend) create(dir, stem string, d data) (string, error) {
 	c := b.waiterGroup(dir)
 	if c != nil {
