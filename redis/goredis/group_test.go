@@ -220,3 +220,23 @@ func TestAWaiterLearnsThatTheGroupAheadIsOverdue(t *testing.T) {
 		k.now = k.now.Add(400 * time.Millisecond)
 	}
 }
+
+// The waiter that removes a dead group must keep polling, because the next waiter may be dead too.
+func TestAWaiterWatchesTheHeadAfterItRemovesADeadGroup(t *testing.T) {
+	t.Parallel()
+	k, writer := newScriptedKey(t), sizedClaim{"writer", 1, 1}
+	permit := func(id string) []any {
+		reply, _ := k.acquire(sizedClaim{id, 1, 2})
+		return reply
+	}
+	k.acquire(writer)
+	for _, id := range []string{"holder", "dead", "next", "last"} {
+		permit(id)
+	}
+	k.release(writer)
+	permit("holder")
+	k.now = k.now.Add(2 * time.Second)
+	if reply := permit("last"); reply[6] != "next" {
+		t.Errorf("got the reply %v, want it to name the waiter next", reply)
+	}
+}

@@ -463,11 +463,14 @@ if crowded or not cur or cur == '#shares' then wake(false) end
 
 -- The reply names what blocks the claim. A client polls more often if that is a waiter, because only
 -- a request removes dead waiters. While shares are held, the reply therefore names the head of the
--- queue in two cases: the head was woken over 300 ms ago, or this claim has just joined directly
--- behind the group, and so has missed the message "next".
+-- queue in these cases:
+--   - The head was woken over 300 ms ago.
+--   - This claim has just joined directly behind the group, and so has missed the message "next".
+--   - This request has removed a dead waiter, and is blocked only by waiters, which may be dead too.
 local retryby = string.match(headrecord or '', '^c %d+ %d+ (%d+) ')
 local overdue = retryby and retryby - ms < 700
-local watcheshead = queue and head ~= id and (overdue or followsgroup)
+local followsdead = silent and room
+local watcheshead = queue and head ~= id and (overdue or followsgroup or followsdead)
 local reply
 if cur == '#shares' and not watcheshead then
   -- Report the time until the next expiry, either of a share or of the waiter at the head.

@@ -14,7 +14,8 @@ func redisShareMutants() []mutant {
 		share("a waiter's capacity is ignored", prelude, "math.min(g.capacity, c)", "c", rule),
 		share("the group has no limit", prelude, "while who and g.size < 256 do", "while who do", commands),
 		share("a timeout discards the cache", release, "if w ~= c then leavegroup(", "if false then leavegroup(", commands),
-		share("a dead group is not reported", acquire, "(overdue or followsgroup)", "followsgroup", "TestAWaiterLearnsThatTheGroupAheadIsOverdue"),
+		share("a dead group is not reported", acquire, "overdue or followsgroup", "followsgroup", "TestAWaiterLearnsThatTheGroupAheadIsOverdue"),
+		share("a second dead waiter is not watched", acquire, " or followsdead", "", "TestAWaiterWatchesTheHeadAfterItRemovesADeadGroup"),
 		share("the cache outlives the queue", prelude, "if not cur then redis.call('HDEL', claims, '#g') end", "", scripts),
 	}
 }
