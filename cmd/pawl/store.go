@@ -63,7 +63,18 @@ func storesHelp() string {
 }
 
 // openStore opens what --url, PAWL_URL, the configuration or the default names.
-func (p *program) openStore() (*store, error) { return p.openWith((*storeurl.URL).Open) }
+func (p *program) openStore() (*store, error) { return p.openWith(openWithSmallPool) }
+
+// openWithSmallPool opens at most four pooled connections to each master of a Redis Cluster, unless
+// u sets pool_size. The default suits a server: a command would open a connection for each of its locks.
+func openWithSmallPool(u *storeurl.URL) (driver.Backend, error) {
+	if u.Kind().Name != "redis+cluster" || u.Get("pool_size") != "" {
+		return u.Open()
+	}
+	small := *u
+	small.Set("pool_size", "4")
+	return small.Open()
+}
 
 // readStore is openStore for a command that must not create the store.
 func (p *program) readStore() (*store, error) { return p.openWith(open.Existing) }

@@ -9,6 +9,7 @@ func connectionMutants() []mutant {
 	twice := suite{"internal/coretest", "TestARequestThatFailsTwiceShowsBothCauses"}
 	refused := suite{"serve", "TestARefusedRepeatRemainsAnUnknownOutcome"}
 	poolSize := suite{"redis/goredis", "TestOnlyAClusterGetsALargePool"}
+	smallPool := suite{"cmd/pawl", "TestACommandKeepsFewConnectionsToACluster"}
 	const repeat = "internal/retry/disconnect.go"
 	return []mutant{
 		in("the server withdraws a claim that still waits", "serve/waiter.go", "last && w.ownsClaim() {", "w.ownsClaim() {", suite{"serve", "TestAWaiterIsNotWithdrawnAfterAClosedConnection"}),
@@ -34,6 +35,8 @@ func connectionMutants() []mutant {
 		in("rueidis keeps its closed connections", "redis/rueidis/rueidis.go", "n.dropClosed(ctx, c, r.answer.NonRedisError())", "", suite{"redis/rueidis", "TestIdleConnectionsWereClosed"}),
 		in("pool: a cluster gets four connections", "redis/goredis/open.go", "u.Kind().Name != redisurl.Cluster", "true", poolSize),
 		in("pool: a cluster exceeds max_active_conns", "redis/goredis/open.go", "(u, o.MaxActiveConns)", "(u, 0)", poolSize),
+		in("pool: a command gets the large pool", "cmd/pawl/store.go", "small.Open()", "u.Open()", smallPool),
+		in("pool: a command ignores pool_size", "cmd/pawl/store.go", ` || u.Get("pool_size") != ""`, "", smallPool),
 		in("pool: SQL pings never pause", "sqlstore/silent.go", "p.pinged = began", "", suite{"sqlstore", "TestPingsOpenOneConnectionASecondToAFrozenServer"}),
 		in("pool: the first SQL pings pause", "sqlstore/silent.go", "if !newOutage", "if !newOutage || true", suite{"sqlstore", "TestAShortLeaseOutlivesAFewStuckConnects"}),
 		in("a wait that timed out keeps its channel", "redis/redis.go", "!held || !c.Queue", "!held", suite{"redis/goredis", "TestEndedWaitsLeaveNoSubscription"}),
