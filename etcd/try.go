@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/trywait"
 )
 
 // Shares are granted one at a time, in queue order. A try (a claim without Queue) can therefore be
@@ -55,7 +56,7 @@ func (a *attempt) awaitShares(ctx context.Context, l *line, own *entry) error {
 	w.slowestRead = max(w.slowestRead, took)
 	stalled := max(w.readSent.Sub(a.readySince(l.lock, waiters[0].create)), 0)
 	switch {
-	case stalled >= max(a.stallTime, stallReads*w.slowestRead):
+	case stalled >= max(trywait.Limit(ctx, w.began, a.stallTime), stallReads*w.slowestRead):
 		return nil
 	case own == nil && waiters[len(waiters)-1].create > w.revision:
 		// Later claims are passing the try, and could do so until its timeout. It joins only now,

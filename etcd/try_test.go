@@ -106,6 +106,13 @@ func TestATryWaitsOnlyForSharesThatLeaveRoom(t *testing.T) {
 		other.expire(dead)
 		r.tryAmong(t.Context(), reader(r.try("k")), nil, func() { other.take(live) })
 	})
+	run("a dead waiter and an early deadline", func(r, other *rig, try driver.Claim) {
+		r.stallTime = 3 * time.Hour
+		other.enqueued(read)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		r.tryAmong(ctx, try, driver.ErrHeld, func() { stall(r) })
+	})
 	run("a slow store", func(r, other *rig, try driver.Claim) {
 		r.stallTime = 0
 		first := other.enqueued(read)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/trywait"
 )
 
 // Shares are granted one at a time, in queue order. A try (a claim without Queue) can therefore be
@@ -20,6 +21,7 @@ const (
 
 // A tryWait is the state of a try that waits for the shares ahead of it.
 type tryWait struct {
+	began       time.Time
 	readSent    time.Time // when the latest read of the queue began
 	slowestRead time.Duration
 	readAll     bool // the next read must include all nodes ahead
@@ -56,8 +58,11 @@ func (a *attempt) blockedTry(l *line, i int) tryAction {
 		}
 		return tryReject
 	}
+	if w.began.IsZero() {
+		w.began = time.Now()
+	}
 	w.slowestRead = max(w.slowestRead, time.Since(w.readSent))
-	stalls := a.readySince(l.key, first.path).Add(max(a.stallTime, stallReads*w.slowestRead))
+	stalls := a.readySince(l.key, first.path).Add(max(trywait.Limit(a.ctx, w.began, a.stallTime), stallReads*w.slowestRead))
 	w.sawAll = w.sawAll || l.skipped == 0
 	w.readAll = !w.sawAll // a writer may be among the nodes that were skipped
 	switch {

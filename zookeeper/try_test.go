@@ -85,6 +85,16 @@ func TestATryWaitsOnlyForSharesThatLeaveRoom(t *testing.T) {
 			r.refuse(sized(r.try(key), read))
 			r.hasNodes(key, 1)
 		},
+		"a dead waiter and an early deadline": func(t *testing.T, r, other *rig, key string) {
+			r.stallTime = 3 * time.Hour
+			_, path := other.joined(other.share(key))
+			r.readyWaiters.Set(key, readyWaiter{path, time.Now().Add(-time.Hour)})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if _, err := r.Acquire(ctx, sized(r.try(key), read)); !errors.Is(err, driver.ErrHeld) {
+				t.Errorf("got %v, want ErrHeld", err)
+			}
+		},
 		"its timeout": func(t *testing.T, r, other *rig, key string) {
 			r.stallTime = time.Hour
 			other.joined(other.share(key))
