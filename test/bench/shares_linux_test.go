@@ -55,7 +55,8 @@ func TestShares(t *testing.T) {
 	for _, load := range []shareLoad{
 		{"Redis, 20 permits, overloaded", startRedis(1), 20, 400, false, semaphores},
 		{"Redis, 20 permits, blocked", startRedis(1), 20, 120, true, semaphores},
-		{"Redis, read lock", startRedis(1), 0, 2000, true, []string{"pawl"}},
+		{"Redis, 500 reads", startRedis(1), 0, 500, true, []string{"pawl"}},
+		{"Redis, 2000 reads", startRedis(1), 0, 2000, true, []string{"pawl"}},
 		{"etcd, read lock", startEtcd, 0, 40, true, []string{"pawl on etcd", "recipes.RWMutex"}},
 	} {
 		t.Run(load.name, func(t *testing.T) {
