@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/metrics/pawlotel
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270101075442-f64a9eaed7c0
+	github.com/pawlock/pawl v0.0.0-20270101133638-16df302b5a11
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0
