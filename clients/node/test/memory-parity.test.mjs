@@ -146,6 +146,9 @@ class Player {
   waiters = new Map();
   handles = [];
   #results = {};
+  #step = 0;
+  /** The step during which each token was granted. */
+  #grantedIn = new Map();
 
   constructor(client) {
     this.client = client;
@@ -153,11 +156,15 @@ class Player {
 
   async play(step, { call, key, kind, pick }) {
     const { client } = this;
+    this.#step = step;
     const lock = [client.mutex(key, LONG), client.readLock(key, LONG), client.readLock(key, LONG),
       client.semaphore(key, 2, LONG), client.semaphore(key, 3, LONG), client.once(key, 2 * HOUR, LONG)][kind];
     const choose = (values) => values[pick % values.length];
     const lease = choose([...this.leases.values()].sort((a, b) => b.step - a.step).slice(0, 4))?.lease;
-    const keep = (granted) => void this.leases.set(step, { step, lease: granted });
+    const keep = (granted) => {
+      this.leases.set(step, { step, lease: granted });
+      if (!this.#grantedIn.has(granted.token)) this.#grantedIn.set(granted.token, this.#step);
+    };
     const calls = {
       try: () => lock.acquire(TRY).then(keep),
       timeOut: () => lock.acquire({ waitMs: 5 }).then(keep),
@@ -172,9 +179,16 @@ class Player {
       resume: () => this.handles.length > 0 && client.resume(choose(this.handles.slice(-2))).then(keep),
       lose: () => client.lose(key),
       locked: () => lock.locked(),
-      holders: async () => (await lock.holders()).map((holder) => this.#name(holder)),
+      holders: async () => this.#listed(await lock.holders()),
     };
     this.#results[step] = await Promise.resolve(calls[call]()).catch((error) => [describe(error), error.holder && this.#name(error.holder)]);
+  }
+
+  /** An error names the holder that expires last. This gives the shares that were just granted together a fixed order of expiry. */
+  async renewLatestGrants() {
+    const latest = [...this.leases.values()].filter(({ lease }) => this.#grantedIn.get(lease.token) === this.#step);
+    if (latest.length < 2) return;
+    for (const { lease } of latest.sort((a, b) => a.step - b.step)) await lease.renew();
   }
 
   get state() {
@@ -186,6 +200,11 @@ class Player {
     const stop = new AbortController();
     const ended = lock.acquire({ signal: stop.signal }).then(keep, describe).finally(() => this.waiters.delete(step));
     this.waiters.set(step, () => (stop.abort(), ended));
+  }
+
+  /** Returns the steps that granted the holders, in the listed order, and the holders' names. One step grants its shares in any order. */
+  #listed(holders) {
+    return [holders.map(({ token }) => this.#grantedIn.get(token)), holders.map((holder) => this.#name(holder)).sort()];
   }
 
   #name({ label, token }) {
@@ -232,6 +251,7 @@ test("random calls have the same results", { timeout: 600_000 }, async (t) => {
         assert.ok(Date.now() < end, `${where}: got the waiters [${waiters}], want [${binary.state.waiters}]`);
       }
       assert.deepEqual({ where, ...ours.state }, { where, ...binary.state });
+      await Promise.all([ours.renewLatestGrants(), binary.renewLatestGrants()]);
     }
     await Promise.all([ours.client.close(), binary.client.close()]);
   }
