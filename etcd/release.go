@@ -63,7 +63,9 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 		}
 		switch {
 		case err != nil && !deleted:
-			return refused(err) // say that nothing was deleted, or the caller's retry would treat a lost lock as released by this call
+			// Report that this call deleted nothing. Otherwise, if the lock was lost, the caller's
+			// retry would find the key gone and assume that this call had released it.
+			return refused(err)
 		case err != nil:
 			return afterChange(err)
 		}
@@ -83,8 +85,9 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 		case own.Held && c.Keep > 0:
 			_, _, err = b.move(ctx, own, l.kept(own, c.Keep), seconds(c.Keep))
 		default:
-			// The claim still existed after its holder had stopped working. The lock was therefore not
-			// lost, even if something else deletes the key before this write does.
+			// The caller finished its work before calling Release, and the read above shows that the
+			// claim still existed after that. The lock was therefore not lost, so count the key as
+			// deleted by this call, even if something else deletes it before this write does.
 			deleted = true
 			if _, err = b.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpDelete(own.key)); err == nil {
 				b.endDeleted(ctx, own.lease)

@@ -88,7 +88,9 @@ func (a *attempt) begin() (g driver.Grant, err error) {
 	c := a.c
 	switch t, known := a.setPosition(c.ID, "", ""); {
 	case c.Grant.Token != 0:
-	case a.endReason(c.ID) != "": // the claim's node in this session has expired, but the claim may have moved to another session first
+	case a.endReason(c.ID) != "":
+		// The claim's node in this session has expired. Read the queue anyway, because the claim may
+		// have moved to another session before that.
 	case !known && (c.Queue || a.lastGranted.Load()):
 		return a.createBeforeRead()
 	case t.own != "" && c.Exclusive() && a.waiterGroup(a.dir(c.Key)) == nil:
@@ -223,8 +225,8 @@ func (a *attempt) createdInError(l *line) bool {
 	return a.earlyNode != "" && (l.knows(a.c.ID) || i >= 0 && l.entries[i].path != a.earlyNode)
 }
 
-// namesAhead returns the names ahead of the node at path, in queue order. It returns false unless that
-// is the only node of the claim id, and the names can be sorted (see [inOrder]).
+// namesAhead returns the names ahead of the node at path, in queue order. It returns false if names
+// lacks that node, contains a second node of the claim id, or can't be sorted (see [inOrder]).
 func namesAhead(names []string, id, path string) ([]string, bool) {
 	own, prefix := path[strings.LastIndexByte(path, '/')+1:], namePrefix(id)
 	list, _ := inOrder(names)

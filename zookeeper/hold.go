@@ -128,7 +128,9 @@ func (b *backend) revoke(key, id string, n driver.Notice) error {
 		return err
 	}
 	r := l.record.with(id, n)
-	r.Last = max(l.Last, e.last()) // include e's tokens: a sweep may have deleted the record since we read it, and a grant recreated it
+	// Since we read the record, a sweep may have deleted it, and a grant may have recreated it with the
+	// same version. Our write would then overwrite the newer record, so it must include e's tokens.
+	r.Last = max(l.Last, e.last())
 	res, err := b.conn.Multi(append(b.recordOps(key, l.record, r), deletion(e))...)
 	if err = failed(res, err); raced(err) && b.readRecord(l) == nil {
 		if left := l.record.notice(id); left != nil && left.At.Equal(n.At) && left.By == n.By {

@@ -57,8 +57,8 @@ func (a *attempt) joinAndRead() (own string, keyState func() (*line, error), err
 }
 
 // removeLateRepeats checks the nodes that were created between the read and the grant, and deletes any
-// that came from a duplicate of our create. A failure does not affect the grant: it only makes the
-// release search for duplicates again.
+// that came from a duplicate of our create. If that fails, the grant is still valid, and Release will
+// search for duplicates again.
 func (a *attempt) removeLateRepeats(l *line) {
 	var err error
 	if l.unread, _, err = a.conn.Children(l.dir); err == nil {
@@ -78,7 +78,8 @@ type pipeline struct {
 	next map[string]func() // the callback of each create, by path; nil once the create was written. Guarded by mu
 }
 
-// afterCreate starts f in a goroutine when the create of path has been written, unless stop comes first.
+// afterCreate arranges for f to run in a goroutine once the create request for path has been written to
+// the connection. Calling stop before that write cancels f.
 func (p *pipeline) afterCreate(path string, f func()) (stop func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -131,7 +132,7 @@ func (o *order) answered(head []byte) bool {
 		o.xids = slices.Delete(o.xids, i, i+1)
 	}
 	zxid := int64(binary.BigEndian.Uint64(head[8:]))
-	older := zxid > 0 && zxid < o.zxid // the answer to a login has no zxid
+	older := zxid > 0 && zxid < o.zxid // the response to an authentication request has no zxid
 	o.zxid = max(o.zxid, zxid)
 	return i == 0 && !older
 }

@@ -82,7 +82,8 @@ func (b *backend) makeParents(path string) error {
 			continue
 		}
 		if _, err := b.conn.Create(path[:i], nil, 0, b.acl()); err != nil && !errors.Is(err, zk.ErrNodeExists) {
-			// Ignore the error if the node exists: the user may have permissions only below the root.
+			// If the user has permissions only below Options.Root, creating an ancestor fails even
+			// though it already exists. Ignore the error if the node exists.
 			if there, _, e := b.conn.Exists(path[:i]); e != nil || !there {
 				return err
 			}
