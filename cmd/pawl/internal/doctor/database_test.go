@@ -190,6 +190,8 @@ func TestMariaDB(t *testing.T) {
 		t.Errorf("all is flushed: got the promises %+v, want a durable one", r.Promises)
 	}
 
+	o.run("FLUSH PRIVILEGES") // until it loads the grants, the server lists no PROCESS privilege
+	verdict(t, url, "SQL-REPLICAS", doctor.Pass, "exclusive", doctor.Yes)
 	o.run("SET GLOBAL rpl_semi_sync_master_enabled = ON")
 	verdict(t, url, "SQL-REPLICAS", doctor.Unknown, "exclusive", doctor.Unsure)
 	o.run("SET GLOBAL rpl_semi_sync_master_enabled = OFF")

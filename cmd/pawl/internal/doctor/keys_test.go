@@ -26,23 +26,28 @@ func noError(t *testing.T, err error) {
 	}
 }
 
+// serveKubernetes returns the URL of a store on an API server that only lists Leases: one, and more on later pages.
+func serveKubernetes(t *testing.T, more int) string {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		if strings.HasSuffix(r.URL.Path, "/leases") {
+			fmt.Fprintf(w, `{"kind":"LeaseList","metadata":{"continue":"x","remainingItemCount":%d},"items":[{}]}`, more)
+			return
+		}
+		w.WriteHeader(http.StatusNotFound)
+		fmt.Fprint(w, `{"kind":"Status","reason":"NotFound","details":{"kind":"leases"}}`)
+	}))
+	t.Cleanup(server.Close)
+	config := filepath.Join(t.TempDir(), "kubeconfig")
+	noError(t, os.WriteFile(config, fmt.Appendf(nil, `{"current-context":"c","contexts":[{"name":"c","context":{"cluster":"c"}}],
+"clusters":[{"name":"c","cluster":{"server":%q}}]}`, server.URL), 0o600))
+	return "kubernetes://locks?kubeconfig=" + config
+}
+
 func TestManyKeysOnKubernetes(t *testing.T) {
 	t.Parallel()
 	for more, want := range map[int]doctor.Status{4998: doctor.Pass, 4999: doctor.Warn} {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set("Content-Type", "application/json")
-			if strings.HasSuffix(r.URL.Path, "/leases") {
-				fmt.Fprintf(w, `{"kind":"LeaseList","metadata":{"continue":"x","remainingItemCount":%d},"items":[{}]}`, more)
-				return
-			}
-			w.WriteHeader(http.StatusNotFound)
-			fmt.Fprint(w, `{"kind":"Status","reason":"NotFound","details":{"kind":"leases"}}`)
-		}))
-		defer server.Close()
-		config := filepath.Join(t.TempDir(), "kubeconfig")
-		noError(t, os.WriteFile(config, fmt.Appendf(nil, `{"current-context":"c","contexts":[{"name":"c","context":{"cluster":"c"}}],
-"clusters":[{"name":"c","cluster":{"server":%q}}]}`, server.URL), 0o600))
-		expect(t, examine(t, "kubernetes://locks?kubeconfig="+config), "KUBERNETES-KEYS", want)
+		expect(t, examine(t, serveKubernetes(t, more)), "KUBERNETES-KEYS", want)
 	}
 }
 

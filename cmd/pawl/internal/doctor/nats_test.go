@@ -47,7 +47,10 @@ func TestNATSClusters(t *testing.T) {
 		_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "other", Replicas: 3})
 		return err
 	})
-	soon(t, url, "NATS-REPLICAS", doctor.Warn)                // the URL asks for one
+	soon(t, url, "NATS-REPLICAS", doctor.Warn) // the URL asks for one
+	if f := of(soon(t, url+"?replicas=3", "NATS-REPLICAS", doctor.Pass), "NATS-REPLICAS"); !strings.Contains(f.What, "no bucket yet") {
+		t.Errorf("got %q, want no claim about a bucket that does not exist", f.What)
+	}
 	soon(t, url+"?replicas=3", "PROBE", doctor.Pass, probing) // makes the bucket
 	awaitReplicas(t, js)
 	r := soon(t, url+"?replicas=3", "NATS-REPLICAS", doctor.Pass)

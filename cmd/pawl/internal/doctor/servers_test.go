@@ -3,6 +3,7 @@ package doctor_test
 import (
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -100,6 +101,13 @@ func TestCluster(t *testing.T) {
 		r = examine(t, url)
 		return r.Where(of(r, "REDIS-AOF")) == "all 6 servers"
 	})
+	runOnAll(t, c.Nodes, "ACL SETUSER limited on >secret ~* &* +@all")
+	last := slices.MaxFunc(c.Nodes[:3], func(a, b *testserver.Redis) int { return strings.Compare(a.Addr, b.Addr) }) // in the doctor's order
+	run(t, last, "ACL SETUSER limited -info -spublish")
+	limited := strings.Replace(url, "//", "//limited:secret@", 1)
+	verdict(t, limited, "REDIS-FAILOVER", doctor.Unknown, "fencing", doctor.Yes)
+	verdict(t, limited, "REDIS-PUBSUB", doctor.Warn, "fencing", doctor.Yes)
+
 	c.Replica(c.Nodes[1]).Kill()
 	polltest.Until(t, "the master misses its replica", func() bool {
 		return strings.Contains(c.Nodes[1].Do("INFO", "replication").(string), "connected_slaves:0")

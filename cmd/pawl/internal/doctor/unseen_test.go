@@ -3,6 +3,7 @@ package doctor_test
 import (
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"regexp"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/s3test"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/sqlstore"
 )
@@ -26,6 +28,14 @@ func verdict(t *testing.T, url, id string, status doctor.Status, promise string,
 		return nil
 	})
 	return r
+}
+
+// noFailure wants a report for which the doctor exits with 0, unless --require asks for more.
+func noFailure(t *testing.T, r *doctor.Report) {
+	t.Helper()
+	if r.Failed() > 0 {
+		t.Errorf("got %+v, want no failure", r.Findings)
+	}
 }
 
 // startAsDocumented follows the Sentinel section of "Redis in production", and checks its doctor command.
@@ -46,9 +56,7 @@ func startAsDocumented(t *testing.T) (s *testserver.Sentinel, url string) {
 	})
 	awaitReplication(t, s.Servers[0], "min_slaves_good_slaves:2", 1)
 	url = strings.Replace(m[3], "s1:26379,s2:26379,s3:26379", strings.Join(s.Addrs(), ","), 1)
-	if r := verdict(t, url, "REDIS-FAILOVER", doctor.Pass, "exclusive", doctor.Yes); r.Failed() > 0 {
-		t.Errorf("got %+v, want no failure", r.Findings)
-	}
+	noFailure(t, verdict(t, url, "REDIS-FAILOVER", doctor.Pass, "exclusive", doctor.Yes))
 	unquarantined, _, _ := strings.Cut(url, "?")
 	verdict(t, unquarantined, "REDIS-REPLICAS", doctor.Pass, "fencing", doctor.Yes)
 	runOnAll(t, s.Sentinels, "SENTINEL SET mymaster down-after-milliseconds 600000")
@@ -122,6 +130,43 @@ func TestUnseenSentinelCommands(t *testing.T) {
 	verdict(t, "redis+sentinel://masteronly:secret@"+addr+"/"+s.Name, "REDIS-FAILOVER", doctor.Warn, "fencing", doctor.Yes)
 }
 
+// CLUSTER SLOTS omits a dead replica, and a dead master that was replaced. Both can return and take over.
+func TestUnseenClusterNode(t *testing.T) {
+	t.Parallel()
+	for victim, role := range []string{"master", "slave"} {
+		t.Run(role, func(t *testing.T) {
+			t.Parallel()
+			node := testserver.RedisOptions{Args: strings.Fields("--appendonly yes --appendfsync always --repl-ping-replica-period 1")}
+			c := testserver.StartCluster(t, testserver.ClusterOptions{Masters: 1, Replicas: 2, Steady: true, Node: node})
+			survivor, witness := c.Nodes[1-victim], c.Nodes[2] // on Redis 7.0, one node alone declares no other dead
+			await := func(n *testserver.Redis, subcommand, text string) {
+				polltest.Until(t, text, func() bool { return strings.Contains(fmt.Sprintf("%s", n.Do("CLUSTER", subcommand)), text) })
+			}
+			id := func(n *testserver.Redis) string { return n.Do("CLUSTER", "MYID").(string) }
+			for _, n := range c.Nodes {
+				await(n, "SLOTS", id(c.Nodes[1]))
+				await(n, "SLOTS", id(c.Nodes[2]))
+			}
+			url := "redis+cluster://" + survivor.Addr
+			noFailure(t, verdict(t, url, "REDIS-NODES", doctor.Pass, "durable", doctor.Yes))
+
+			c.Nodes[victim].Kill()
+			if role == "master" {
+				runOnAll(t, c.Nodes[1:], "ACL SETUSER default -cluster|shards") // as on Redis 6; that reply keeps the old master
+				survivor.Do("CLUSTER", "FAILOVER", "TAKEOVER")
+				await(witness, "NODES", "myself,slave "+id(survivor))
+				awaitReplication(t, witness, "master_link_status:up", 1)
+			}
+			runOnAll(t, []*testserver.Redis{survivor, witness}, "CONFIG SET cluster-node-timeout 500")
+			await(survivor, "NODES", role+",fail ")
+			runOnAll(t, []*testserver.Redis{survivor, witness}, "CONFIG SET cluster-node-timeout 60000")
+			polltest.Until(t, "only the victim is missed", func() bool { return strings.Count(survivor.Do("CLUSTER", "NODES").(string), ",fail") == 1 })
+			await(survivor, "INFO", "cluster_state:ok")
+			noFailure(t, verdict(t, url, "REDIS-NODES", doctor.Unknown, "durable", doctor.Unsure))
+		})
+	}
+}
+
 func TestUnseenRedlockNode(t *testing.T) {
 	t.Parallel()
 	var url string
@@ -177,6 +222,75 @@ func TestUnseenPostgresStandby(t *testing.T) {
 	want(at(primary.Addr, testserver.StartProxy(t, primary.Addr).Addr), doctor.Pass, doctor.Yes)
 	o.run("SELECT pg_create_physical_replication_slot('standby')")
 	want(at(primary.Addr), doctor.Unknown, doctor.Unsure)
+}
+
+func TestUnseenNATSHost(t *testing.T) {
+	t.Parallel()
+	const users = `authorization { timeout: 60, users: [
+		{user: app, password: p}
+		{user: deaf, password: p, permissions: {subscribe: "_INBOX.>"}}
+	]}`
+	one, two := natsWith(t, users), natsWith(t, users)
+	alias, dead := testserver.StartProxy(t, one), testserver.StartProxy(t, one)
+	dead.Refuse()
+	for name, c := range map[string]struct {
+		user, second string
+		status       doctor.Status
+		partition    doctor.Answer
+	}{
+		"a second address":                   {"app", alias.Addr, doctor.Pass, doctor.Yes},
+		"a second address, without messages": {"deaf", alias.Addr, doctor.Pass, doctor.Yes},
+		"a second server, without messages":  {"deaf", two, doctor.Unknown, doctor.Unsure},
+		"a host that is down":                {"app", dead.Addr, doctor.Unknown, doctor.Unsure},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := verdict(t, "nats://"+c.user+":p@"+one+","+c.second, "NATS-REPLICAS", c.status, "fencing", doctor.Yes)
+			if got := exclusion(r, doctor.Partition); got != c.partition {
+				t.Errorf("got exclusion %s in a partition, want %s", got, c.partition)
+			}
+			noFailure(t, r)
+		})
+	}
+}
+
+func TestUnseenS3LifecycleRules(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		setting   string
+		status    int
+		code      string
+		lifecycle doctor.Status
+		exclusive doctor.Answer
+	}{
+		{"lifecycle", http.StatusNotFound, "NoSuchLifecycleConfiguration", doctor.Pass, doctor.Yes},
+		{"lifecycle", http.StatusForbidden, "AccessDenied", doctor.Unknown, doctor.Unsure},
+		{"lifecycle", http.StatusBadRequest, "InvalidRequest", doctor.Unknown, doctor.Unsure},
+		{"lifecycle", http.StatusNotImplemented, "NotImplemented", doctor.Unknown, doctor.Yes}, // such a server has no rules
+		{"versioning", http.StatusForbidden, "AccessDenied", doctor.Pass, doctor.Yes},
+	} {
+		t.Run(c.setting+" "+c.code, func(t *testing.T) {
+			url := serveS3(t, func(w http.ResponseWriter, r *http.Request, bucket *s3test.Server) {
+				switch q := r.URL.Query(); {
+				case q.Has(c.setting):
+					s3test.Fail(w, c.status, c.code)
+				case q.Has("lifecycle"):
+					fmt.Fprint(w, "<LifecycleConfiguration/>")
+				default:
+					bucket.ServeHTTP(w, r)
+				}
+			})
+			noFailure(t, verdict(t, url, "S3-LIFECYCLE", c.lifecycle, "exclusive", c.exclusive))
+		})
+	}
+}
+
+func TestUnseenKubernetesQuorum(t *testing.T) {
+	t.Parallel()
+	url := serveKubernetes(t, 1)
+	for promise, want := range map[string]doctor.Answer{"quorum": doctor.Unsure, "exclusive": doctor.Yes, "durable": doctor.Yes} {
+		noFailure(t, verdict(t, url, "KUBERNETES-KEYS", doctor.Pass, promise, want))
+	}
 }
 
 // diskDir returns a temporary directory on a disk. Many systems keep /tmp in memory.

@@ -40,7 +40,15 @@ func (e *exam) twoSystems(ctx context.Context) bool {
 		defer c.Close()
 	}
 	for i, c := range conns {
-		if i > 0 && apart(ctx, conns[0], c) {
+		if i == 0 {
+			continue
+		}
+		switch apart(ctx, conns[0], c) {
+		case doctor.Unsure:
+			e.Found(natsReplicas, doctor.Unknown, c.ConnectedAddr(), "check that the server responds, and that the user may publish and subscribe to pawl.wake.*",
+				"can't check whether it shares a JetStream with %s", conns[0].ConnectedAddr())
+			e.Doubt("an address may lead to a second store (" + natsReplicas + ")")
+		case doctor.Yes:
 			e.Report.Kind = "NATS " + c.ConnectedServerVersion()
 			e.TwoStores(natsReplicas, "list only the servers of one cluster, or repair the route between them",
 				"%s and %s share no JetStream, so each could grant the same lock", conns[0].ConnectedAddr(), c.ConnectedAddr())
@@ -51,22 +59,28 @@ func (e *exam) twoSystems(ctx context.Context) bool {
 }
 
 // apart reports whether the servers have two domains of JetStream, or whether both answer and no
-// message gets from one to the other.
-func apart(ctx context.Context, a, b *natsclient.Conn) bool {
+// message gets from one to the other. It is unsure if a server is silent, or rejects the message.
+func apart(ctx context.Context, a, b *natsclient.Conn) doctor.Answer {
+	if id := a.ConnectedServerId(); id != "" && id == b.ConnectedServerId() {
+		return doctor.No
+	}
 	if one, two := a.ConnectedDomain(), b.ConnectedDomain(); one != "" && two != "" && one != two {
-		return true
+		return doctor.Yes
 	}
 	sub, err := a.SubscribeSync("pawl.wake." + rand.Text())
 	if err != nil {
-		return false
+		return doctor.Unsure
 	}
 	for range 40 { // a subscription takes a moment to reach the other servers
 		if ctx.Err() != nil || b.Publish(sub.Subject, nil) != nil || b.FlushTimeout(5*doctor.Patience) != nil || a.FlushTimeout(5*doctor.Patience) != nil {
-			return false
+			return doctor.Unsure
 		}
 		if _, err := sub.NextMsg(50 * time.Millisecond); err == nil {
-			return false
+			return doctor.No
+		}
+		if a.LastError() != nil || b.LastError() != nil { // the user may lack the subject
+			return doctor.Unsure
 		}
 	}
-	return a.LastError() == nil && b.LastError() == nil // else the user may lack the subject
+	return doctor.Yes
 }

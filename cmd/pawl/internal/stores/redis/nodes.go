@@ -72,8 +72,9 @@ func (e *exam) slots(ctx context.Context, s *server) {
 		e.Found(redisSlots, doctor.Unknown, s.name, e.grantIfDenied(err, "+cluster|nodes"), "can't check for migrating slots")
 		return
 	}
-	if strings.Contains(nodes, "slave,fail") { // the cluster does not announce it to clients
-		e.Found(redisNodes, doctor.Unknown, "", "start the replica, or remove it with CLUSTER FORGET", "CLUSTER NODES reports a replica as down, so its settings are unknown")
+	replaced := strings.Contains(nodes, "master,fail") && e.Has(redisNodes, doctor.Pass)
+	if replaced || strings.Contains(nodes, "slave,fail") { // the cluster does not announce it to clients
+		e.Found(redisNodes, doctor.Unknown, "", "start the server, or remove it with CLUSTER FORGET", "CLUSTER NODES reports a server as down, so its settings are unknown")
 	}
 	var moving []string
 	for word := range strings.FieldsSeq(nodes) { // [93->-ID] leaves, and [93-<-ID] arrives
