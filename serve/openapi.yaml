@@ -161,7 +161,7 @@ paths:
       parameters: [{name: key, in: query, required: true, schema: {type: string}}]
       responses:
         "200":
-          description: The holders and the waiters, each in order of arrival, at most 100 together.
+          description: The holders, and the waiters in order of arrival, at most 100 together.
           content:
             application/json:
               schema:
@@ -204,7 +204,7 @@ paths:
                   store: {type: string}
                   url: {type: string, description: "The store's URL, without a password. Absent if the server was not given one."}
                   fencing: {type: boolean, description: "The store issues fencing tokens."}
-                  fair: {type: boolean, description: "The store serves waiters in FIFO order."}
+                  fair: {type: boolean, description: "The store serves waiters in FIFO order, but may grant shares that fit together in any order."}
                   durable: {type: boolean, description: "No lock is lost if the store crashes."}
                   user: {type: string}
                   role: {type: string, enum: [viewer, locker, operator]}

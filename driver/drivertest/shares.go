@@ -164,8 +164,8 @@ func counting() []check {
 				})
 			}
 			all.Wait()
-			// Claims are granted in FIFO order, so an attempt behind a slow one may fail although
-			// units are free.
+			// A backend may keep the strict order of arrival, so an attempt behind a slow one may
+			// fail although units are free.
 			n := int(wins.Load())
 			if n > units || n < units && time.Since(began) <= time.Second {
 				s.Fatalf("%d concurrent clients for %d units: got %d grants", clients, units, n)

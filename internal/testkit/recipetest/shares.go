@@ -105,7 +105,7 @@ func semaphore() []check {
 	}
 }
 
-// readersAndWriters: any number of readers or one writer, in order of arrival.
+// readersAndWriters: any number of readers or one writer, and neither passes the other.
 func readersAndWriters() []check {
 	return []check{
 		{"neither_starves", func(s *stage) {
