@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -18,7 +17,16 @@ import (
 const overdue = time.Second
 
 // electionTimeout is the longest time for which NATS waits before it replaces a lost leader.
+// A check must not wait longer: with the default TTL, a renewal can begin 12 s before its lease expires.
 const electionTimeout = 9 * time.Second
+
+// A load balancer may lead back to the server that is cut off. After the wait for an election, a lease
+// has no time for further checks, so a probe and a move connect again at once, up to these limits.
+// The probe's limit is lower, because its logins may burden an election that is still running.
+const (
+	probeConnects = 3
+	moveConnects  = 5
+)
 
 // A failover moves a connection away from a server that is cut off from the rest of its cluster.
 // Such a server still answers pings, so the NATS client would never leave it.
@@ -140,16 +148,16 @@ func (f *failover) check() {
 	// A leader's crash stalls all clients at once. Each probe costs a login, often with bcrypt, and
 	// together they can keep the servers from electing a successor. The first check of an outage
 	// therefore waits for the election. A new client does not, because its outage may be an old one.
-	probeAt := time.Now().Add(overdue)
+	began, wait, connects := time.Now(), overdue, 1
 	if newOutage && leaderGone(ctx, f.nc) {
-		probeAt = time.Now().Add(electionTimeout + rand.N(probeTimeout))
+		wait, connects = electionTimeout, probeConnects
 	}
-	sleep(ctx, time.Until(probeAt))
+	sleep(ctx, wait-time.Since(began))
 	for _, server := range f.prober.candidates() {
 		if !stuck() {
 			return
 		}
-		if !f.prober.canWriteThrough(ctx, server) {
+		if !f.prober.canWriteThrough(ctx, server, connects) {
 			continue
 		}
 		// An election may have ended just now, so the connection's own server gets another chance.
@@ -160,15 +168,12 @@ func (f *failover) check() {
 	}
 }
 
-// moveTo reconnects to the URL server. If that is a load balancer, it may lead back to the server
-// that is cut off. moveTo then tries again at once, because a lease has no time for more checks
-// after the wait for an election.
+// moveTo reconnects to the URL server, and repeats that if it leads back to the same server.
 func (f *failover) moveTo(ctx context.Context, server string) {
-	const tries, timeout = 5, 10 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	cutOff := f.nc.ConnectedServerId()
-	for range tries {
+	for range moveConnects {
 		f.target.Store(&server)
 		_ = f.nc.ForceReconnect() // fails only if the connection is closed
 		for f.nc.IsReconnecting() && ctx.Err() == nil {

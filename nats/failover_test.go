@@ -57,32 +57,37 @@ func (c *fakeCluster) probes() int64 { return c.dialed.Load() - 1 }
 
 func onFakeCluster(t *testing.T, reply string, test func(*testing.T, *fakeCluster, *failover)) {
 	synctest.Test(t, func(t *testing.T) {
-		c, f := new(fakeCluster), new(failover)
+		c := new(fakeCluster)
 		c.reply.Store(reply)
-		nc, err := nats.Connect("nats://127.0.0.1:1,nats://127.0.0.1:2", nats.SetCustomDialer(c))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer nc.Close()
-		f.attach(nc)
-		defer f.Close()
-		test(t, c, f)
+		test(t, c, failoverOn(t, c, "nats://127.0.0.1:1,nats://127.0.0.1:2"))
 	})
+}
+
+func failoverOn(t *testing.T, d nats.CustomDialer, url string) *failover {
+	nc, err := nats.Connect(url, nats.SetCustomDialer(d))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(nc.Close)
+	f := new(failover)
+	f.attach(nc)
+	t.Cleanup(f.cancel)
+	return f
 }
 
 func TestOnlyTheFirstProbeAfterACrashWaitsForTheElection(t *testing.T) {
 	const s = time.Second
 	for _, test := range []struct {
-		name             string
-		wrote            bool
-		earlier, reply   string // the replies in an earlier check, if any, and in this one
-		earliest, latest time.Duration
+		name           string
+		wrote          bool
+		earlier, reply string // the replies in an earlier check, if any, and in this one
+		wait           time.Duration
 	}{
-		{"a crash", true, "", replyNoResponders, 9 * s, 12 * s},
-		{"a silent cut", true, "", replyNothing, s, s},
-		{"a new client", false, "", replyNoResponders, s, s},
-		{"a lasting outage", true, replyNoResponders, replyNoResponders, s, s},
-		{"a second outage", true, replyStored, replyNoResponders, 9 * s, 12 * s},
+		{"a crash", true, "", replyNoResponders, 9 * s},
+		{"a silent cut", true, "", replyNothing, s},
+		{"a new client", false, "", replyNoResponders, s},
+		{"a lasting outage", true, replyNoResponders, replyNoResponders, s},
+		{"a second outage", true, replyStored, replyNoResponders, 9 * s},
 	} {
 		onFakeCluster(t, test.earlier, func(t *testing.T, c *fakeCluster, f *failover) {
 			if test.wrote {
@@ -94,11 +99,11 @@ func TestOnlyTheFirstProbeAfterACrashWaitsForTheElection(t *testing.T) {
 			c.reply.Store(test.reply)
 			before := c.probes()
 			go f.check()
-			time.Sleep(test.earliest - 1)
+			time.Sleep(test.wait - 1)
 			early := c.probes() - before
-			time.Sleep(test.latest - test.earliest + 2)
+			time.Sleep(2)
 			if all := c.probes() - before; early != 0 || all != 1 {
-				t.Errorf("%s: got %d probes before %v and %d after %v, want 0 and 1", test.name, early, test.earliest, all, test.latest)
+				t.Errorf("%s: got %d probes before %v and %d after it, want 0 and 1", test.name, early, test.wait, all)
 			}
 		})
 	}
@@ -138,6 +143,32 @@ type fakeBalancer struct {
 
 func (b *fakeBalancer) Dial(network, _ string) (net.Conn, error) {
 	return b.fakeCluster.Dial(network, fmt.Sprint(b.dialed.Load() < b.first))
+}
+
+func TestAProbeAfterAnElectionIsRepeatedIfABalancerLeadsBack(t *testing.T) {
+	const balancer, twoAddresses = "nats://127.0.0.1:1", "nats://127.0.0.1:1,nats://127.0.0.1:2"
+	for _, test := range []struct {
+		url, reply  string
+		first, want int64
+	}{
+		{balancer, replyNoResponders, 1, 1},
+		{balancer, replyNoResponders, 2, 2},
+		{balancer, replyNoResponders, 100, 3},
+		{balancer, replyNothing, 100, 1},
+		{twoAddresses, replyNoResponders, 100, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := &fakeBalancer{first: test.first}
+			b.reply.Store(test.reply)
+			f := failoverOn(t, b, test.url)
+			f.noteWrite(nil)
+			f.check()
+			synctest.Wait()
+			if b.probes() != test.want || b.open.Load() != 1 {
+				t.Errorf("%+v: got %d probes and %d open connections, want %d and 1", test, b.probes(), b.open.Load(), test.want)
+			}
+		})
+	}
 }
 
 // This test needs the real clock, because a reconnect takes a timer from a pool that all tests share.

@@ -50,19 +50,38 @@ func (p *prober) candidates() []string {
 }
 
 // canWriteThrough reports whether the URL server leads to another server of the same cluster, and a
-// write succeeds there.
-func (p *prober) canWriteThrough(ctx context.Context, server string) bool {
-	other, err := p.connect(server)
-	if err != nil {
+// write succeeds there. If server is nc's own URL, which may be a load balancer, it connects at most
+// connects times to find another server.
+func (p *prober) canWriteThrough(ctx context.Context, server string, connects int) bool {
+	if server != p.nc.ConnectedUrl() {
+		connects = 1
+	}
+	other := p.connectToAnother(server, connects)
+	if other == nil {
 		return false
 	}
 	defer other.Close()
-	if other.ConnectedServerId() == p.nc.ConnectedServerId() || other.ConnectedClusterName() != p.nc.ConnectedClusterName() {
+	if other.ConnectedClusterName() != p.nc.ConnectedClusterName() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	return canWrite(ctx, other)
+}
+
+// connectToAnother returns nil if a connect fails, or if all of them lead to nc's own server.
+func (p *prober) connectToAnother(server string, connects int) *nats.Conn {
+	for range connects {
+		other, err := p.connect(server)
+		if err != nil {
+			return nil
+		}
+		if other.ConnectedServerId() != p.nc.ConnectedServerId() {
+			return other
+		}
+		other.Close()
+	}
+	return nil
 }
 
 func (p *prober) connect(server string) (*nats.Conn, error) {

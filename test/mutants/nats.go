@@ -9,6 +9,7 @@ func natsMutants() []mutant {
 		waits      = "TestOnlyTheFirstProbeAfterACrashWaitsForTheElection"
 		longOutage = "TestALongOutageCostsOneProbeAtATime"
 		learns     = "TestTheFailoverLearnsOfSwapsAndOfTheFirstRead"
+		repeats    = "TestAProbeAfterAnElectionIsRepeatedIfABalancerLeadsBack"
 	)
 	partition := func(name, file, from, to, test string) mutant {
 		return mutant{"NATS partition: " + name, file, []change{{from, to}}, suite{"nats", test}}
@@ -16,8 +17,8 @@ func natsMutants() []mutant {
 	return []mutant{
 		partition("a free key is held", "record/advice.go", "s.grants && !replicated", "s.grants || replicated", noMajority),
 		partition("a client moves without a write", "nats/probe.go", "return canWrite(ctx, other)", "return ctx != nil", noMajority),
-		partition("a client moves in a stall", "nats/failover.go", "!f.prober.canWriteThrough(ctx, server)", "false", "TestAClientBehindOneAddressStaysWhileTheLeaderStalls"),
-		partition("a client moves to another cluster", "nats/probe.go", " || other.ConnectedClusterName() != p.nc.ConnectedClusterName()", "", stays),
+		partition("a client moves in a stall", "nats/failover.go", "!f.prober.canWriteThrough(ctx, server, connects)", "connects == 0", "TestAClientBehindOneAddressStaysWhileTheLeaderStalls"),
+		partition("a client moves to another cluster", "nats/probe.go", "other.ConnectedClusterName() != p.nc.ConnectedClusterName()", "false", stays),
 		partition("a client moves in a burst", "nats/failover.go", "f.acknowledged.Add(1)", "", stays),
 		partition("a client leaves a frozen server early", "nats/failover.go", "f.answersOnlyPings(ctx) && ", "", stays),
 		partition("a client moves to an untested server", "nats/failover.go", "f.target.Store(&server)", "", leaves),
@@ -25,7 +26,7 @@ func natsMutants() []mutant {
 		partition("a probe verifies an advertised address", "nats/probe.go", `p.tlsName != "" &&`, "false &&", leaves),
 		partition("a long list starts a probe", "nats/list.go", "guardWith(ctx, nil,", "guard(ctx,", "TestALongListOnAHealthyClusterStartsNoProbe"),
 		partition("a denied probe fails a write", "nats/errors.go", "f.probeDenied(err) &&", "false &&", "TestADeniedProbeDoesNotFailAPermittedWrite"),
-		partition("probes start in an election", "nats/failover.go", "electionTimeout + rand", "overdue + rand", "TestAnElectionCostsNoLogin"),
+		partition("probes start in an election", "nats/failover.go", "= electionTimeout,", "= overdue,", "TestAnElectionCostsNoLogin"),
 		partition("probes wait in a silent cut", "nats/failover.go", " && leaderGone(ctx, f.nc)", "", waits),
 		partition("probes wait in every check", "nats/failover.go", "f.worked.Swap(false)", "f.worked.Load()", waits),
 		partition("probes wait in one outage only", "nats/failover.go", "f.worked.Store(true)\n\t\t\tcancel()", "cancel()", waits),
@@ -33,6 +34,10 @@ func natsMutants() []mutant {
 		partition("probes have no pause", "nats/failover.go", "sleep(f.ctx, overdue)", "", longOutage),
 		partition("probes ignore swaps", "nats/nats.go", "s.failover.noteWrite(err)", "", learns),
 		partition("probes ignore the first read", "nats/nats.go", "s.failover.noteFirstRead()", "", learns),
+		partition("probes give up on a balancer", "nats/failover.go", "electionTimeout, probeConnects", "electionTimeout, 1", repeats),
+		partition("probes repeat in every check", "nats/failover.go", "time.Now(), overdue, 1", "time.Now(), overdue, 2", repeats),
+		partition("probes repeat on every address", "nats/probe.go", "server != p.nc.ConnectedUrl()", "false", repeats),
+		partition("probes of the same server stay open", "nats/probe.go", "\t\tother.Close()", "", repeats),
 		partition("probes are wasted by a balancer", "nats/failover.go", "!= cutOff", `!= cutOff+"?"`, "TestAMoveIsRepeatedIfABalancerLeadsBack"),
 		{"a deposed leader of NATS decides", "nats/confirm.go", []change{{
 			"Config.Replicas < 2 {",
