@@ -109,6 +109,8 @@ func (p *pool) closeDead(ctx context.Context, d time.Duration) {
 	lastAnswer, _ := p.calls.last()
 	newOutage := lastAnswer.After(p.pinged)
 	p.pinged = began
+	// Slow pings are rare enough without pauses. Those of a renewal with the default TTL are slow.
+	pauses := !newOutage && d < reconnectEvery/2
 	for guess := 4; ctx.Err() == nil; guess = min(4*guess, maxPings) {
 		stats := p.db.Stats()
 		idle, enough := stats.Idle, max(stats.Idle, 1)
@@ -135,7 +137,7 @@ func (p *pool) closeDead(ctx context.Context, d time.Duration) {
 		}
 		if idle > 0 {
 			most = acquires
-		} else if !newOutage {
+		} else if pauses {
 			time.Sleep(reconnectEvery - d) // even if the call ends, or the next call would ping at once
 		}
 	}

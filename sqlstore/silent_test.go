@@ -283,6 +283,22 @@ func TestAShortLeaseOutlivesAFewStuckConnects(t *testing.T) {
 	}
 }
 
+func TestPausesBetweenPingsCostNoLeaseWithTheDefaultTTL(t *testing.T) {
+	for cut := 26 * time.Second; cut <= 28200*time.Millisecond; cut += 100 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			s := new(server)
+			lease := acquire(t, s.open(t, 1, false, pawl.DefaultTTL), 1)[0]
+			s.set(func() { s.dead = math.MaxInt })
+			time.Sleep(cut)
+			s.set(func() { s.dead = s.dialed })
+			time.Sleep(time.Minute)
+			if err := lease.Check(0); err != nil {
+				t.Errorf("a silent cut of %v: %v", cut, err)
+			}
+		})
+	}
+}
+
 // A hastyConnector gives up after two seconds, as pgx does with the settings of a URL.
 type hastyConnector struct {
 	connector

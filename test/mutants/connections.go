@@ -38,7 +38,8 @@ func connectionMutants() []mutant {
 		in("pool: a command gets the large pool", "cmd/pawl/store.go", "small.Open()", "u.Open()", smallPool),
 		in("pool: a command ignores pool_size", "cmd/pawl/store.go", ` || u.Get("pool_size") != ""`, "", smallPool),
 		in("pool: SQL pings never pause", "sqlstore/silent.go", "p.pinged = began", "", suite{"sqlstore", "TestPingsOpenOneConnectionASecondToAFrozenServer"}),
-		in("pool: the first SQL pings pause", "sqlstore/silent.go", "if !newOutage", "if !newOutage || true", suite{"sqlstore", "TestAShortLeaseOutlivesAFewStuckConnects"}),
+		in("pool: the first SQL pings pause", "sqlstore/silent.go", ":= !newOutage", ":= (!newOutage || true)", suite{"sqlstore", "TestAShortLeaseOutlivesAFewStuckConnects"}),
+		in("pool: slow SQL pings pause", "sqlstore/silent.go", " && d < reconnectEvery/2", "", suite{"sqlstore", "TestPausesBetweenPingsCostNoLeaseWithTheDefaultTTL"}),
 		in("a wait that timed out keeps its channel", "redis/redis.go", "!held || !c.Queue", "!held", suite{"redis/goredis", "TestEndedWaitsLeaveNoSubscription"}),
 	}
 }
