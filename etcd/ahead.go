@@ -56,7 +56,7 @@ func (r *lastRead) readUpTo(ctx context.Context, b *backend, lock string, h *hin
 }
 
 // changed returns the cached entries ahead of own that must be reread: all waiters, and the holders
-// that h lacks or shows with a different size.
+// that h lacks or shows with a different weight or capacity.
 func (r *lastRead) changed(h *hint, own *entry) []entry {
 	var changed []entry
 	ahead, _ := r.index(own)

@@ -24,7 +24,7 @@ type line struct {
 	revision int64
 	raftTerm uint64  // 0 if unknown
 	entries  []entry // in order of arrival
-	floor    uint64  // the minimum for the next token; 0 if none is stored, and the next revision will do
+	floor    uint64  // the minimum for the next token; 0 if none is stored, in which case etcd's next revision is high enough
 	floorMod int64   // the ModRevision of the floor key, 0 if it does not exist
 
 	ownKey    string             // the etcd key of the claim for which the line was read; if set, entries may omit waiters

@@ -15,9 +15,9 @@ import (
 // uses, and then revokes the claim's etcd lease. It revokes the lease even if the key does not
 // exist, so that a delayed put for the claim, which needs that lease, fails.
 //
-// If c has a token, that grant may have ended, and a later Acquire may have used the same claim ID.
-// The backend therefore marks the ID as released only after etcd has shown that c.Grant was the ID's
-// latest grant.
+// Release also adds the claim to b.released, which makes this backend's Acquire calls for it fail. If
+// c has a token, Release does that only after etcd has shown that c.Grant was the claim ID's latest
+// grant. The reason is that c.Grant may have ended, and a later Acquire may be using the same ID.
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	id := leaseID(c.Key, c.ID)
 	if c.Grant.Token == 0 {
@@ -104,8 +104,11 @@ func (b *backend) release(ctx context.Context, c driver.Claim, id clientv3.Lease
 // lease of c's grant, as it usually is. The same transaction attaches a receipt key to that lease.
 //
 // If the request is executed twice, the duplicate finds the claim's key gone, and the receipt shows
-// that the lock was released and not lost. The receipt has a random value, because only the call that
-// wrote it may revoke the lease: a client before 0.4.0 reuses a released lease for its next claim.
+// that the lock was released and not lost.
+//
+// The receipt has a random value, by which a call recognizes its own. Only the call that wrote the
+// receipt may revoke the lease. If a pawl client older than 0.4.0 released the claim instead, that
+// client may be reusing the lease for its next claim.
 func (b *backend) releaseUnread(ctx context.Context, c driver.Claim, lease clientv3.LeaseID) (outcome, error) {
 	key, receipt, mine := b.names.claim(c.Key, c.ID), b.names.receipt(lease), hex(randomLeaseID())
 	resp, err := b.writeOrRead(ctx,

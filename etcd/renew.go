@@ -34,7 +34,7 @@ type renewal struct {
 
 // renew takes two round trips, because it asks for the new lease while it reads the claim.
 func (b *backend) renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	ctx = withUrgency(ctx, true) // always hedge: even just after a slow election, a renewal must get past a frozen member
+	ctx = withUrgency(ctx, true) // ignore any hedge pause: a renewal must bypass a frozen member, even just after a slow election
 	r := &renewal{backend: b, claim: c}
 	var asking sync.WaitGroup
 	asking.Go(func() { r.early, r.ttl, _ = b.grant(ctx, clientv3.NoLease, seconds(c.TTL)) }) // if this fails, renewal.lease requests another

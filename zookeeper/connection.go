@@ -33,7 +33,7 @@ type sessionDialer struct {
 	watching     func() bool
 	timeout      atomic.Int32                  // the negotiated session timeout, in milliseconds
 	failure      atomic.Pointer[error]         // the error of the last failed dial
-	hangUp       atomic.Pointer[string]        // the last server that closed the connection on a connect request; cleared if dialing it fails, or any server responds
+	hangUp       atomic.Pointer[string]        // the last server that hung up instead of responding to a connect request; reset when dialing that server fails, or any server responds
 	silences     atomic.Int32                  // how many connections have timed out since the last connect response
 	current      atomic.Pointer[monitoredConn] // the latest connection on which a session was established
 	expiries     atomic.Uint64                 // how many connect responses have reported an expired session
@@ -131,7 +131,7 @@ type monitoredConn struct {
 	mu           sync.Mutex
 	silenceTimer *time.Timer
 	connectLimit time.Duration // the timeout of the connect request, 0 once the server has responded; guarded by mu
-	order        order         // checks the requests after the connect request; guarded by mu
+	order        order         // detects out-of-order responses, once the session is established; guarded by mu
 	silence      unanswered    // guarded by mu
 	sendTimes    []time.Time   // when each request in flight was sent, oldest first; guarded by mu
 }

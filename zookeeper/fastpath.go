@@ -20,7 +20,7 @@ import (
 type claimState struct {
 	nodes      int      // how many nodes may have been created for the claim
 	own, ahead string   // for a waiter: the paths of its node, and of the node directly ahead
-	blockers   []*entry // for a waiting share: the nodes that its next Wait watches
+	blockers   []*entry // for a waiter that is not exclusive: the nodes that its next Wait watches
 	urgency    int      // from 0 to urgent; selects the gate in readAhead
 }
 

@@ -154,7 +154,7 @@ func (b *backend) readAhead(ctx context.Context, c driver.Claim, sync, fullRead 
 	}
 	defer leave()
 	switch {
-	case sync && c.Queue && c.Grant.Token == 0: // a stale read only makes a waiter wait until the newer state arrives
+	case sync && c.Queue && c.Grant.Token == 0: // a stale read is harmless here: the claim just waits until the newer state arrives
 		err = b.syncWithLeader()
 	case sync:
 		err = b.catchUp()
@@ -349,9 +349,12 @@ func (l *line) room(i int, c driver.Claim) bool {
 	return ahead.Ready(c, driver.Instant{})
 }
 
-// transientWaiter returns the first waiter ahead of position i, if it will soon stop waiting: it
-// either has room, or is a try, which leaves if it has none. The result is nil if there is no such
-// waiter, if it belongs to another program, or if the holders alone leave c no room.
+// transientWaiter returns the first waiter ahead of position i, if that waiter will soon stop waiting.
+// That is so if it has room, because it will be granted. It is also so if it is a try, because a try
+// without room leaves the queue.
+//
+// The result is nil if there is no such waiter, if it belongs to another program, or if the current
+// holders would block c even without it.
 func (l *line) transientWaiter(i int, c driver.Claim) *entry {
 	for j, e := range l.entries[:i] {
 		if e.Token == 0 {

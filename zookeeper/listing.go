@@ -36,8 +36,8 @@ type numbered struct {
 	name   string
 }
 
-// lastNumber is the limit from which sequence numbers are not trusted. It is near the maximum of the
-// server's counter, where the numbers stop increasing.
+// Sequence numbers of lastNumber and above are not trusted to give the queue order. They are near the
+// maximum of the server's counter, where the numbers stop increasing.
 const lastNumber = 2e9
 
 // newListing returns a listing of names, or nil if they can't be sorted (see [inOrder]). st is the

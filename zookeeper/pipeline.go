@@ -23,10 +23,14 @@ import (
 // A reconnect between the create and the reads is safe. If the create got no response, it fails, and
 // the reads are not used. If it got one, no server shows this session an older state.
 //
-// If the create is executed twice, the reads may run between the two executions, and miss the node
-// that the second one creates. Their results can't reveal that: the container node may have been
-// recreated meanwhile, which resets its version and child counters. The reads are therefore repeated
-// if the connection saw a duplicate create, or a response out of order.
+// If the create is executed twice, the reads can miss our node:
+//  1. The server executes the create.
+//  2. It executes the reads.
+//  3. It executes the create again, which adds a node that the reads have not seen.
+//
+// The container node's version and child counters can't be used to detect this, because they are reset
+// if that node is recreated meanwhile. joinAndRead relies on the connection instead, and repeats the
+// reads if a create was sent twice, or a response arrived out of order.
 func (a *attempt) joinAndRead() (own string, keyState func() (*line, error), err error) {
 	var early func() (*line, error) // the reads that follow the latest create; on a new key, the first create fails
 	disorders := a.dialer.pipeline.disorders.Load()

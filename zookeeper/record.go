@@ -12,8 +12,8 @@ import (
 
 // A record is a persistent node with the data that must outlive a key's container node, which
 // ZooKeeper deletes when it is empty. Only two kinds of key need one: those with a forced release in
-// the last hour, and those whose last token is above ZooKeeper's zxid, because of a token block or a
-// Floor.
+// the last hour, and those whose last token is above ZooKeeper's zxid. A token can get above the zxid
+// if a claim reserves several tokens ([driver.Claim].Block), or sets a minimum ([driver.Claim].Floor).
 type record struct {
 	Last    uint64       `json:"last,omitempty"`
 	Notices []leftNotice `json:"notices,omitempty"` // the notices of forced releases, oldest first

@@ -15,8 +15,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// authenticate tells the servers who we are. The client repeats on each
-// connection what was said with success.
+// authenticate sends the user's credentials, and retries until that succeeds or the backend is closed.
+// After a success, the zk library resends them on each new connection.
 func (b *backend) authenticate() {
 	if b.o.User == "" {
 		close(b.authed)
@@ -37,7 +37,7 @@ func (b *backend) authenticate() {
 	}
 }
 
-// ready waits until requests may be sent: none goes before the user is known.
+// ready waits until the session is authenticated. No request may be sent before that.
 func (b *backend) ready(ctx context.Context) error {
 	select {
 	case <-b.authed:
@@ -60,7 +60,7 @@ func (b *backend) ready(ctx context.Context) error {
 	}
 }
 
-// checkSession returns an error if the session is too short to keep any claim.
+// checkSession returns an error if the negotiated session timeout is too short for any claim.
 func (b *backend) checkSession() error {
 	if agreed := b.dialer.sessionTimeout(); agreed > 0 && agreed < 2*b.o.TickTime {
 		return fmt.Errorf("%w: the servers granted a session timeout of %v, less than two ticks of %v each; "+
@@ -69,8 +69,9 @@ func (b *backend) checkSession() error {
 	return nil
 }
 
-// mayDelete returns an error if we could make a node below key, and never delete it. It asks
-// once for a key, by deleting a node that is not there: the servers check the right first.
+// mayDelete returns an error if this client lacks the permission to delete nodes below key, so that it
+// never creates a claim that it can't release. It tests the permission by deleting a node that does
+// not exist, which works because the servers check permissions first. A success is cached per key.
 func (b *backend) mayDelete(key string) error {
 	b.mu.Lock()
 	cleared, _ := b.cleared.Get(key)
@@ -95,13 +96,13 @@ func (b *backend) mayDelete(key string) error {
 	return nil
 }
 
-// hosts are the servers, by name: each is looked up when it is dialled, and a
-// certificate is compared with the name. It implements zk.HostProvider.
+// hosts implements zk.HostProvider. It keeps the servers' host names unresolved, so that each dial does
+// a new DNS lookup, and a TLS certificate is verified against the name.
 type hosts struct {
 	mu    sync.Mutex
 	list  []string // guarded by mu
 	next  int      // guarded by mu
-	tried int      // since the last success; guarded by mu
+	tried int      // how many connection attempts were made since the last success; guarded by mu
 }
 
 // Init implements zk.HostProvider.
