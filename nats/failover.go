@@ -17,7 +17,7 @@ import (
 const overdue = time.Second
 
 // electionTimeout is the longest time for which NATS waits before it replaces a lost leader.
-// A check must not wait longer: with the default TTL, a renewal can begin 12 s before its lease expires.
+// A check must not wait longer: by default, pawl run can stop its command 12 s after a renewal begins.
 const electionTimeout = 9 * time.Second
 
 // A load balancer may lead back to the server that is cut off. After the wait for an election, a lease
@@ -149,7 +149,8 @@ func (f *failover) check() {
 	// together they can keep the servers from electing a successor. The first check of an outage
 	// therefore waits for the election. A new client does not, because its outage may be an old one.
 	began, wait, connects := time.Now(), overdue, 1
-	if newOutage && leaderGone(ctx, f.nc) {
+	awaitsElection := newOutage && leaderGone(ctx, f.nc)
+	if awaitsElection {
 		wait, connects = electionTimeout, probeConnects
 	}
 	sleep(ctx, wait-time.Since(began))
@@ -161,7 +162,7 @@ func (f *failover) check() {
 			continue
 		}
 		// An election may have ended just now, so the connection's own server gets another chance.
-		if f.answersOnlyPings(ctx) && stuck() {
+		if f.isCutOff(ctx, awaitsElection) && stuck() {
 			f.moveTo(ctx, server)
 		}
 		return
@@ -183,6 +184,15 @@ func (f *failover) moveTo(ctx context.Context, server string) {
 			return
 		}
 	}
+}
+
+// isCutOff reports whether the connection's server responds, but can't write. After the wait for an
+// election, a lease has no time to spare, so the server's report that it has no leader is enough.
+func (f *failover) isCutOff(ctx context.Context, afterElection bool) bool {
+	if afterElection && leaderGone(ctx, f.nc) {
+		return true
+	}
+	return f.answersOnlyPings(ctx)
 }
 
 // leaderGone reports whether nc's server says that nobody takes the bucket's writes. It says so as

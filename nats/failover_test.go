@@ -119,6 +119,15 @@ func TestAnElectionCostsNoLogin(t *testing.T) {
 	})
 }
 
+func TestAfterAnElectionAServerWithoutALeaderIsLeftAtOnce(t *testing.T) {
+	onFakeCluster(t, replyNoResponders, func(t *testing.T, _ *fakeCluster, f *failover) {
+		began := time.Now()
+		if got := f.isCutOff(t.Context(), true); !got || time.Since(began) != 0 {
+			t.Errorf("got %t after %v, want true at once", got, time.Since(began))
+		}
+	})
+}
+
 func TestALongOutageCostsOneProbeAtATime(t *testing.T) {
 	onFakeCluster(t, replyNothing, func(t *testing.T, c *fakeCluster, f *failover) {
 		for range 600 {
