@@ -109,7 +109,8 @@ func (p *pool) closeDead(ctx context.Context, d time.Duration) {
 	lastAnswer, _ := p.calls.last()
 	newOutage := lastAnswer.After(p.pinged)
 	p.pinged = began
-	// Slow pings are rare enough without pauses. Those of a renewal with the default TTL are slow.
+	// Slow pings have none either, because they open at most two connections a second. The pings of a
+	// renewal with the default TTL are slow, and a pause could cost its lease.
 	pauses := !newOutage && d < reconnectEvery/2
 	for guess := 4; ctx.Err() == nil; guess = min(4*guess, maxPings) {
 		stats := p.db.Stats()
