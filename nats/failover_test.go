@@ -101,7 +101,7 @@ func TestOnlyTheFirstProbeAfterACrashWaitsForTheElection(t *testing.T) {
 			go f.check()
 			time.Sleep(test.wait - 1)
 			early := c.probes() - before
-			time.Sleep(2)
+			time.Sleep(2 * time.Nanosecond)
 			if all := c.probes() - before; early != 0 || all != 1 {
 				t.Errorf("%s: got %d probes before %v and %d after it, want 0 and 1", test.name, early, test.wait, all)
 			}
