@@ -288,6 +288,12 @@ type Traits struct {
 	// concurrently. When the store stalls, every attempt in flight needs a withdrawal, so set this
 	// limit if ConcurrentAttempts is high or unlimited. 0 means no limit.
 	ConcurrentWithdrawals int
+
+	// SingleRoundTrip says that an Acquire finds a key held in one round trip, however busy the key
+	// is, and delays no grant. Shortly before its deadline, a semaphore's waiter then leaves a long
+	// queue with one more Acquire, without [Claim].Queue. That keeps an overloaded semaphore serving.
+	// Don't set it if requests compete to write one record.
+	SingleRoundTrip bool
 }
 
 // TooLong returns the error for a field whose value exceeds t.MaxTTL. It adds t.MaxTTLHint to why.

@@ -1,0 +1,13 @@
+// Package overloadtest tests package pawl with callers that time out, in virtual time.
+//
+//   - callers_test.go has ordinary programs, which the handling of overload must not harm.
+//   - standin_test.go and leave_test.go test the files of the same names in package pawl. Package
+//     goredis tests an overloaded semaphore's throughput, which depends on Redis's scripts.
+//   - stress_test.go checks safety under random calls and faults.
+//
+// A seed decides the calls of the stress test, but not the order of simultaneous events. Give -count
+// if a failure does not recur:
+//
+//	go test ./internal/overloadtest -seeds=3000
+//	go test ./internal/overloadtest -run 'RandomCallers/^17$' -count=20
+package overloadtest
