@@ -41,11 +41,14 @@ func (w *waiter) attempt() (attemptResult, error) {
 	// waiting for the client's concurrency limit is no outage if the store was responding to other
 	// attempts, so move that start forward by as much.
 	w.answer.since += queued - outage
-	claim := w.claim
+	ctx, claim := w.ctx, w.claim
+	if w.leaving.due {
+		ctx, claim.Queue = withoutDeadline{ctx}, false
+	}
 	claim.Block = w.queue.block(w)
 	w.attempts++
 	sent := c.now()
-	r, pending := workers.AskUntil(w.ctx, c.closed.Done(), c.workers, timeout, func(ctx context.Context) (driver.Grant, error) {
+	r, pending := workers.AskUntil(ctx, c.closed.Done(), c.workers, timeout, func(ctx context.Context) (driver.Grant, error) {
 		return turn.Acquire(ctx, c.backend, claim)
 	})
 	if err := w.stopped(); pending != nil && err != nil {

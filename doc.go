@@ -41,4 +41,17 @@
 //     of the first two.
 //
 // Each error is wrapped in one [*Error], which names the operation, the key and the store.
+//
+// # Reading the source
+//
+// ARCHITECTURE.md follows one lock through the main files. The others are:
+//   - multi.go, election.go and once.go: multiple keys, elections, and one run per period.
+//     once_wait.go lets pawl once wait for the store.
+//   - downgrade.go and reentrant.go: downgrades and reentrant locks. lock.go detects deadlocks.
+//   - standin.go and leave.go: waiters with a deadline on an overloaded mutex or semaphore.
+//   - inspect.go: a key's holders, release requests and forced releases.
+//   - handle.go: passing a lock to another process, in the format of internal/handle.
+//   - attempt.go and withdraw.go: requests that wait for a turn of internal/attempts.
+//   - options.go, observe.go, errors.go and token.go: options, events, errors and tokens.
+//   - clock_linux.go and clock_other.go: the clock, including system suspend.
 package pawl

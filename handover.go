@@ -29,6 +29,8 @@ type queue struct {
 	since   time.Duration // when the most recent lease was granted or handed over
 	watched bool          // a timer is set to call advance when the lease is askAfter old
 	answer  answer        // the store's last response to the head
+
+	headGaveUp bool // the last head that failed did so because its context was done: see standin.go
 }
 
 // queues holds all queues of one client, by key. Lock order: a claim's mutex is taken before mu,
@@ -88,6 +90,7 @@ func (w *waiter) awaitTurn() (*Lease, error) {
 	}
 	if w.answer.trouble == nil && held != nil {
 		w.answer.held = held
+		w.reportWaiting(held) // the holder may have been unknown when w joined
 	}
 	return nil, w.withWaitReason(err)
 }
@@ -117,10 +120,17 @@ func (q *queue) leave(w *waiter) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	i := slices.Index(q.waiters, w)
-	if i >= 0 {
-		q.waiters, w.answer = slices.Delete(q.waiters, i, i+1), q.answer
+	if i < 0 {
+		return false
 	}
-	return i >= 0
+	q.waiters, w.answer = slices.Delete(q.waiters, i, i+1), q.answer
+	if s := q.standIn(); s != nil {
+		w.attempts = 1 // the stand-in's attempt was w's too, so w's error says if it got no response
+		if i == 0 {
+			s.firstLeft(w)
+		}
+	}
+	return true
 }
 
 // change calls f with mu held, and then lets the queue advance. It does nothing if q is nil.
@@ -139,7 +149,7 @@ func (q *queue) change(f func()) {
 // was force-released, or whether another client is waiting for it.
 const askAfter = 100 * time.Millisecond
 
-// advance makes the first waiter the head, so that it contacts the store, unless the queue already
+// advance makes the first waiter, or a stand-in for it, the head, unless the queue already
 // has a head. If this client's lease is younger than askAfter, advance sets a timer instead,
 // because a hand-over may come first. It also deletes a queue that is no longer used. It is called
 // with mu held.
@@ -151,18 +161,33 @@ func (q *queue) advance() {
 			delete(q.byKey, q.key)
 		}
 	case q.lease == nil || !q.watched && q.age() >= askAfter:
-		// Make the first waiter the head. It inherits the store's last response to the previous head,
-		// which may be an error. An outage that began before this waiter's Acquire counts only from the
-		// start of that call, so that the waiter does not give up too early.
+		if q.needsStandIn() {
+			q.startStandIn()
+			return
+		}
 		w := q.waiters[0]
-		q.head, q.waiters = w, slices.Delete(q.waiters, 0, 1)
-		w.answer, w.behind = q.answer, q.inTheWay(w)
-		w.answer.since = max(q.answer.since, w.began)
+		q.waiters = slices.Delete(q.waiters, 0, 1)
+		q.makeHead(w, w)
 		close(w.turn)
 	case !q.watched:
 		q.watched = true
 		time.AfterFunc(askAfter-q.age(), func() { q.change(func() { q.watched = false }) })
 	}
+}
+
+// makeHead lets head request the key for caller, which is head itself unless that is a stand-in. It
+// inherits the store's last response to the previous head, which may be an error. An outage that
+// began before the caller's Acquire counts only from the start of that call, so that the caller does
+// not give up too early. makeHead is called with mu held.
+func (q *queue) makeHead(head, caller *waiter) {
+	q.head, head.answer, head.behind = head, q.answer, q.inTheWay(caller)
+	head.answer.since = max(q.answer.since, caller.began)
+}
+
+// firstWaiting returns the index of the first waiter that has not given up, or -1. It is called with
+// mu held.
+func (q *queue) firstWaiting() int {
+	return slices.IndexFunc(q.waiters, func(w *waiter) bool { return w.ctx.Err() == nil })
 }
 
 // age returns how long the holder has had its lease.
@@ -208,7 +233,7 @@ func (q *queue) resign(head *waiter) {
 			return
 		}
 		c, a := head.lock.client, head.answer
-		q.head, q.answer = nil, a
+		q.head, q.answer, q.headGaveUp = nil, a, head.ctx.Err() != nil
 		if a.trouble == nil || c.now().At-a.since < c.opts.TTL {
 			return
 		}
@@ -251,7 +276,7 @@ func (q *queue) inTheWay(w *waiter) *Lease {
 func (q *queue) held(w *waiter) *HeldError {
 	q.mu.Lock()
 	l, held, place := q.inTheWay(w), q.answer.held, slices.Index(q.waiters, w)+1
-	if q.head != nil {
+	if q.head != nil && q.standIn() == nil {
 		place++
 	}
 	q.mu.Unlock()
@@ -288,12 +313,16 @@ func (l *Lease) held(place int) *HeldError {
 //   - someone has asked the holder to release the lock;
 //   - the claim was downgraded, and is no longer exclusive;
 //   - all tokens that were reserved with the grant have been used;
+//   - the key is overloaded, and this client has used its time: see standIn.deliver;
 //   - an acquire request that got no response may still reach the store.
 func (q *queue) handOver(k *claim, now term.Instant) (wake func()) {
 	c, l := k.client, k.lease
 	left := k.Grant.Token + uint64(max(k.Grant.Block, 1)) - 1 - l.token // tokens left in the block
 	t, ok := k.term.HandOver(now)
 	if q == nil || !ok || !k.Exclusive() || left == 0 || k.notice != nil || c.closed.Err() != nil || k.late > now.At {
+		return nil
+	}
+	if now.At > k.handOverUntil {
 		return nil
 	}
 	q.mu.Lock()
@@ -303,7 +332,7 @@ func (q *queue) handOver(k *claim, now term.Instant) (wake func()) {
 	if q.lease != l || q.head != nil {
 		return nil
 	}
-	i := slices.IndexFunc(q.waiters, func(w *waiter) bool { return w.ctx.Err() == nil })
+	i := q.firstWaiting()
 	if i < 0 || q.waiters[i].lock.client.opts != c.opts {
 		return nil // there is no waiter, or it has different options, such as another TTL
 	}

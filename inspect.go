@@ -69,8 +69,11 @@ func (qs *queues) addWaiters(s *State, key string, now time.Duration) {
 		return
 	}
 	waiters := q.waiters
-	if q.head != nil && !q.head.lock.client.traits.Fair { // an unfair store has no queue, so it does not list the head either
+	if q.head != nil && q.standIn() == nil {
 		waiters = append([]*waiter{q.head}, waiters...)
+	}
+	if q.head != nil && q.head.lock.client.traits.Fair && len(waiters) > 0 { // a fair store lists the first caller, or its stand-in
+		waiters = waiters[1:]
 	}
 	s.Waiting += len(waiters)
 	for _, w := range waiters {

@@ -58,6 +58,9 @@ func (l *Lock) exclusive() bool { return l.weight == l.capacity }
 // Goroutines of one client that want the same key exclusively are served in FIFO order. If
 // the store supports it, up to [Options.Handover] consecutive leases share one grant from
 // the store.
+//
+// On a key with more callers than it can serve, a grant arrives just before the wait ends. Set
+// [Options].Wait well below your own deadline, so that time remains for the work.
 func (l *Lock) Acquire(ctx context.Context) (*Lease, error) {
 	ctx, cancel := l.client.patience(ctx)
 	defer cancel()

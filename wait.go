@@ -13,23 +13,23 @@ import (
 const finalTryMargin = 20 * time.Millisecond
 
 // wait sleeps until the backend signals that another attempt may succeed. roundTrip is how long the
-// last attempt took. wait also returns without a signal in two cases:
+// last attempt took. wait also returns without a signal in three cases:
 //   - After a third of the TTL, because the claim loses its position in the store's queue unless
 //     the waiter keeps sending attempts.
 //   - Once, shortly before the caller's deadline, for a final attempt. The key may be free although
 //     no signal came, because another program released it or the notification was lost.
+//   - After that final attempt, to leave a semaphore's long queue: see leave.go.
 func (w *waiter) wait(roundTrip time.Duration) error {
 	c, claim, held := w.lock.client, w.claim, w.answer.held
 	w.reportWaiting(held)
 	ctx, stop := c.whileOpen(w.ctx)
 	defer stop()
-	limit, untilFinalTry := min(c.opts.TTL/3, w.leftForHolder()), false
-	if end, ok := ctx.Deadline(); ok && !w.madeFinalTry {
-		left := time.Until(end)
-		if early := left - min(left/2, finalTryMargin+2*roundTrip); early <= limit {
-			limit, untilFinalTry = early, true
-		}
+	untilLeaving := w.planLeaving(roundTrip)
+	if w.leaving.due {
+		return w.waitOutsideQueue(ctx, untilLeaving)
 	}
+	untilFinalTry := w.untilFinalTry(roundTrip)
+	limit := min(c.opts.TTL/3, w.leftForHolder(), untilFinalTry, untilLeaving)
 	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	sent := c.now()
@@ -37,9 +37,10 @@ func (w *waiter) wait(roundTrip time.Duration) error {
 		return struct{}{}, c.backend.Wait(ctxvalue.WithLifetime(bounded, c.closed), claim, held)
 	})
 	ended := workers.Why(bounded) != nil
-	if untilFinalTry && ended {
+	if ended && limit == untilFinalTry {
 		w.madeFinalTry = true
 	}
+	w.leaving.due = ended && limit == untilLeaving
 	switch {
 	case pending != nil || ended:
 		return workers.Why(ctx)
@@ -56,6 +57,23 @@ func (w *waiter) wait(roundTrip time.Duration) error {
 		return sleep(ctx, 5*time.Millisecond+dice.N(ctx, 10*time.Millisecond))
 	}
 	return nil
+}
+
+// untilFinalTry returns the time until w's final attempt, or never.
+func (w *waiter) untilFinalTry(roundTrip time.Duration) time.Duration {
+	margin := finalTryMargin + 2*roundTrip
+	if w.standIn != nil {
+		return w.standIn.untilFinalTry(margin)
+	}
+	end, timed := w.ctx.Deadline()
+	if !timed || w.madeFinalTry {
+		return never
+	}
+	if w.leaving.inLongQueue {
+		margin += roundTrip // the final attempt must return before it is time to leave
+	}
+	left := time.Until(end)
+	return left - min(left/2, margin)
 }
 
 // reportWaiting calls Observer.Waiting the first time that the key is known to be held.

@@ -25,6 +25,8 @@ type waiter struct {
 	waits  bool          // true for Acquire, false for TryAcquire
 	nested bool          // the caller already runs under a lease of the same key
 
+	standIn *standIn // nil unless this waiter is a stand-in, which has no caller
+
 	attempts       int           // how many attempts were sent
 	failures       int           // how many attempts in a row have failed with a store error
 	answer         answer        // why the last attempt was not granted
@@ -35,6 +37,8 @@ type waiter struct {
 	reportedWaiting bool // the wait was reported to Observer.Waiting, if that is set
 	madeFinalTry    bool // it was already woken for a final attempt before its deadline
 	instantWakeups  int  // how many waits in a row have ended immediately
+
+	leaving leavePlan // for a semaphore's long queue in the store
 
 	place // its state in this client's queue for the key
 }

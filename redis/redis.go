@@ -14,6 +14,16 @@
 //   - A script is Lua code that Redis runs atomically.
 //   - The retention is how long Redis keeps the last token of a released key.
 //   - A slot counter is a single number per hash slot that replaces those last tokens.
+//
+// # Reading the source
+//
+//   - The directory scripts has the decisions. request.go sends them, and reply.go reads the replies.
+//   - names.go has the key names, and clock.go the server's clock.
+//   - subscriber.go wakes waiters, and decides when the subscription closes. overtaken.go lets it
+//     leave a master that is cut off from its peers.
+//   - retention.go and slotcounter.go decide how long Redis keeps a released key.
+//
+// Package internal/ctxvalue tells the backend that a client is closed, or that an ID is used only once.
 package redis
 
 import (
@@ -140,6 +150,7 @@ func (b *backend) Traits() driver.Traits {
 		MaxTTL:    365 * 24 * time.Hour,
 
 		ConcurrentWithdrawals: 64,
+		SingleRoundTrip:       true,
 	}
 	// A cluster gets no limit on concurrent attempts. Requests to one frozen master would use up the
 	// limit, and block the requests to the other masters.

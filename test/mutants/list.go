@@ -54,6 +54,8 @@ func mutants() []mutant {
 		objectMutants(),
 		sqlMutants(),
 		handOverMutants(),
+		standInMutants(),
+		leavingMutants(),
 		backoffMutants(),
 		fileMutants(),
 		hintMutants(),

@@ -28,7 +28,7 @@ func outageMutants() []mutant {
 		in("once makes one attempt", waiting+"/waiting.go", " && r.Every == 0", "", suite{waiting, "TestOnceSurvivesAnOutage"}),
 		in("once gives up after a short TTL", "once_wait.go", "TTL, limits.Outage)", "TTL, 0*limits.Outage)", suite{waiting, "TestOnceGivesUpAtItsLimit"}),
 		in("once waits for a holder", waiting+"/waiting.go", "Holder: r.Wait", "Holder: Forever", holder),
-		in("once sleeps beyond its --wait", "wait.go", "min(c.opts.TTL/3, w.leftForHolder())", "c.opts.TTL/3", holder),
+		in("once sleeps beyond its --wait", "wait.go", "w.leftForHolder(), ", "", holder),
 		in("once leaves an unanswered attempt behind", "once_wait.go", "w.hasUnansweredAttempt()", "false", holder),
 		in("once takes a busy file for a run", "once_wait.go", `h.ID == "" && `, "false && ", suite{waiting, "TestOnceWaitsForABusyStoreThatNamesNoHolder"}),
 		in("once gives up on a server that starts", waiting+"/store.go", "time.Since(s.failedAt) < s.denialGrace", "false",

@@ -85,6 +85,7 @@ func recipes() []recipe {
 		{"ForceRelease", false, forceRelease()},
 		{"Grace", false, grace()},
 		{"MaxHold", false, maxHold()},
+		{"Overload", false, overload()},
 	}
 }
 

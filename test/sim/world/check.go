@@ -37,6 +37,7 @@ type Report struct {
 	Holds      int // leases that clients had
 	Confirmed  int // grants of a quorum that took a second round
 	Rejoins    int // holds that a node has taken back
+	Inherited  int // grants of a claim that a stand-in first requested for another call
 	Messages   int
 	Writes     int // that the resource accepted
 	Refused    int // and that it did not

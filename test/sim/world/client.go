@@ -43,7 +43,7 @@ func newClient(w *World, number int) *Client {
 		}
 		c.store = renewalCheck{b, w}
 	}
-	c.store = unhurried{c.store, c}
+	c.store = unhurried{inheritanceCount{c.store, w}, c}
 	if w.cfg.Mutant.ValidityFromReply {
 		c.store = lenient{c.store}
 	}

@@ -24,7 +24,7 @@ func (c *Client) Acquire(patience time.Duration) *Lease {
 	c.step(w.luck(c.name, "wants"))
 	invoked := w.now()
 	w.tell(c.name, wanting)
-	ctx, cancel := context.WithTimeout(c.context(), patience)
+	ctx, cancel := context.WithTimeout(context.WithValue(c.context(), callKey{}, invoked), patience)
 	defer cancel()
 	lock, capacity := c.pawl.Mutex(Key), 1
 	if w.cfg.Readers && w.luck(c.name, "reads").chance(0.6) {
@@ -124,7 +124,11 @@ func (c *Client) work(number int) {
 		if w.now() > w.cfg.For {
 			return
 		}
-		if h := c.Acquire(l.upTo(3 * time.Second)); h != nil {
+		patience := l.upTo(3 * time.Second)
+		if w.cfg.Overload {
+			patience = TTL/2 + patience/30
+		}
+		if h := c.Acquire(patience); h != nil {
 			c.use(h, l)
 		}
 	}
@@ -134,6 +138,9 @@ func (c *Client) work(number int) {
 // it: that is what the resource has a guard for.
 func (c *Client) use(h *Lease, l luck) {
 	most := []time.Duration{TTL / 30, TTL / 30, TTL, 3 * TTL, 5 * TTL}
+	if c.world.cfg.Overload {
+		most = []time.Duration{TTL / 30, TTL / 5, TTL / 2}
+	}
 	end := c.world.now() + l.upTo(most[l.IntN(len(most))])
 	careless := l.chance(0.1)
 	for {

@@ -38,6 +38,7 @@ type Config struct {
 	Workers  int           // goroutines in each of them that do. Default 1
 	For      time.Duration // how long they go on. Default 5s
 	Readers  bool          // most of them want to share the key
+	Overload bool          // waits and holds are short, so with many Workers most calls time out
 	Varied   bool          // clients have different options
 	Steady   time.Duration // how long every message takes, but for a moment. Default: by the dice
 	Counters []uint64      // by how much the counter of each node begins ahead, with NoWall. Default: by the dice
@@ -87,6 +88,8 @@ type World struct {
 	last   atomic.Uint64     // the token of the last exclusive lease
 	sent   atomic.Int64      // messages
 	calm   atomic.Bool       // the faults are over
+
+	callers sync.Map // by claim ID, the call for which the claim was first requested
 
 	granted uint64       // the highest token that a quorum has granted; guarded by mu
 	rejoins atomic.Int64 // that have made a hold

@@ -1,0 +1,125 @@
+package overloadtest
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
+)
+
+func semaphore(c *pawl.Client) *pawl.Lock { return c.Semaphore("k", 2) }
+
+func TestWhichWaitersLeaveTheQueue(t *testing.T) {
+	for name, test := range map[string]struct {
+		singleRoundTrip bool
+		lock            func(*pawl.Client) *pawl.Lock
+		leave           int
+	}{
+		"semaphore":    {true, semaphore, 4},
+		"weighted":     {true, func(c *pawl.Client) *pawl.Lock { return c.Weighted("k", 3, 10) }, 3},
+		"record store": {false, semaphore, 0},
+		"readers":      {true, func(c *pawl.Client) *pawl.Lock { return c.ReadLock("k") }, 0},
+		"mutex":        {true, func(c *pawl.Client) *pawl.Lock { return c.With(pawl.Options{Handover: 1}).Mutex("k") }, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, 10*ms, func(s *scene) {
+				s.store.singleRoundTrip = test.singleRoundTrip
+				s.block(time.Minute)
+				began := time.Now()
+				s.want("ErrHeld", s.offer(test.lock(s.client()), load{calls: 6, limit: second}).finish().held, 6, 6)
+				s.want("milliseconds waited", int(time.Since(began)/ms), 1000, 1000)
+				time.Sleep(second)
+				s.want("attempts to leave", int(s.store.tries.Load()), test.leave, test.leave)
+				s.want("withdrawals", int(s.store.removes.Load()), 6-test.leave, 6-test.leave)
+				s.want("claims", len(s.claims()), 1, 1)
+			})
+		})
+	}
+}
+
+// lastInALongQueue lets a caller wait for 1 s, behind two that give up early. The key is held for hold.
+func (s *scene) lastInALongQueue(hold time.Duration) *callers {
+	s.store.singleRoundTrip = true
+	s.block(hold)
+	l := semaphore(s.client())
+	s.offer(l, load{calls: 2, limit: 300 * ms})
+	return s.offer(l, load{calls: 1, limit: second})
+}
+
+func TestAWaiterStaysWhileAReleaseCanReachIt(t *testing.T) {
+	for hold := 930 * ms; hold < 980*ms; hold += 7 * ms {
+		play(t, 10*ms, func(s *scene) { s.want("served", s.lastInALongQueue(hold).finish().served, 1, 1) })
+	}
+}
+
+func TestAWaiterIsServedAfterASlowSpell(t *testing.T) {
+	for end := 400 * ms; end < 800*ms; end += 37 * ms {
+		play(t, 100*ms, func(s *scene) {
+			g := s.lastInALongQueue(950 * ms)
+			time.Sleep(end)
+			s.store.roundTrip.Store(int64(2 * ms))
+			s.want("served", g.finish().served, 1, 1)
+		})
+	}
+}
+
+func TestOneSlowResponseDoesNotMakeAWaiterLeave(t *testing.T) {
+	play(t, 2*ms, func(s *scene) {
+		g := s.lastInALongQueue(992 * ms)
+		time.Sleep(970 * ms)
+		s.store.roundTrip.Store(int64(12 * ms))
+		time.Sleep(12 * ms)
+		s.store.roundTrip.Store(int64(2 * ms))
+		s.want("served", g.finish().served, 1, 1)
+		s.want("attempts to leave", int(s.store.tries.Load()), 0, 0)
+	})
+}
+
+func TestALateAttemptToLeaveIsNotInterruptedAndLeavesNothing(t *testing.T) {
+	play(t, 10*ms, func(s *scene) {
+		var lateGrants atomic.Int64
+		s.store.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			if !c.Queue {
+				time.Sleep(200 * ms)
+			}
+			g, err := s.store.Backend.Acquire(ctx, c)
+			if !c.Queue && err == nil {
+				lateGrants.Add(1)
+			}
+			return g, err
+		}
+		s.want("ErrHeld", s.lastInALongQueue(1100*ms).finish().held, 1, 1)
+		time.Sleep(300 * ms)
+		s.want("grants after the deadline", int(lateGrants.Load()), 1, 1)
+		s.want("claims", len(s.claims()), 0, 0)
+	})
+}
+
+func TestAWaiterThatHasLeftWithdrawsAnUnansweredAttempt(t *testing.T) {
+	play(t, 10*ms, func(s *scene) {
+		s.store.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			end, _ := ctx.Deadline()
+			if left := time.Until(end); left > 990*ms && left < second { // the last caller's first attempt
+				time.AfterFunc(left-ms, func() { s.store.Backend.Acquire(s.Context(), c) })
+				return driver.Grant{}, errReset
+			}
+			return s.store.Backend.Acquire(ctx, c)
+		}
+		s.lastInALongQueue(time.Minute).finish()
+		time.Sleep(second)
+		s.want("attempts to leave", int(s.store.tries.Load()), 1, 1)
+		s.want("claims", len(s.claims()), 1, 1)
+	})
+}
+
+func TestAWaiterWithoutADeadlineNeverLeaves(t *testing.T) {
+	play(t, 10*ms, func(s *scene) {
+		s.lastInALongQueue(time.Minute)
+		g := new(callers)
+		g.start(cancelledAfter(s.Context(), 2*time.Minute), semaphore(s.client()), 0)
+		s.want("served", g.finish().served, 1, 1)
+	})
+}

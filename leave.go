@@ -1,0 +1,61 @@
+package pawl
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/pawlock/pawl/internal/workers"
+)
+
+// A leavePlan takes a semaphore's waiter out of a long queue when no release could reach it in time.
+//
+// On an overloaded semaphore, the waiters at the front of the store's queue are always about to time
+// out. If they stayed until their withdrawals, the store would reserve each free permit for one
+// waiter after another that is too late to take it.
+//
+// Two round trips before its deadline, such a waiter therefore sends an attempt that either is
+// granted or leaves the queue. After a later release, the notification and another attempt would end
+// after the deadline. There is no fixed margin, because even 1 ms turns away callers that could
+// still be served.
+type leavePlan struct {
+	inLongQueue bool          // the waiters ahead were once enough to take all permits. That is never so for a reader
+	due         bool          // attempts now give up the place in the store's queue
+	roundTrip   time.Duration // the shortest time that an attempt took
+}
+
+// planLeaving records an attempt that found the key held, and returns how much longer w stays in the
+// store's queue. w stays until its final attempt has returned, so that the responses of an earlier
+// slow spell don't count as the round trip.
+func (w *waiter) planLeaving(roundTrip time.Duration) time.Duration {
+	if w.claim.Exclusive() || !w.lock.client.traits.SingleRoundTrip {
+		return never
+	}
+	p := &w.leaving
+	p.roundTrip = min(cmp.Or(p.roundTrip, roundTrip), roundTrip)
+	p.inLongQueue = p.inLongQueue || w.answer.held.Place > w.claim.Capacity/w.claim.Weight
+	if !p.inLongQueue || !w.madeFinalTry {
+		return never
+	}
+	end, _ := w.ctx.Deadline()
+	return max(0, time.Until(end)-2*p.roundTrip)
+}
+
+// waitOutsideQueue sleeps until the deadline. If the store has become faster, so that w has left too
+// early, it returns nil instead, and w queues again.
+func (w *waiter) waitOutsideQueue(ctx context.Context, untilLeaving time.Duration) error {
+	if untilLeaving > 0 {
+		w.leaving.due = false
+		return nil
+	}
+	w.mayBeStored = w.hasUnansweredAttempt() // otherwise no withdrawal is needed
+	<-ctx.Done()
+	return workers.Why(ctx)
+}
+
+// withoutDeadline lets the attempt that leaves the queue continue after its caller has returned, as
+// after a cancellation. Otherwise a slightly late response would cost a connection.
+type withoutDeadline struct{ context.Context }
+
+// Deadline implements context.Context.
+func (withoutDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }

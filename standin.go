@@ -1,0 +1,196 @@
+package pawl
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/term"
+	"github.com/pawlock/pawl/internal/workers"
+)
+
+// A standIn is a head without a caller or a deadline. It keeps one place in the store's queue while
+// the client's waiters come and go, and gives its grant to the first that still waits.
+//
+// If a key has more demand than capacity, the first waiter of a client's queue is always about to
+// time out. As the head, it would join the end of the store's queue, and give up before its turn. So
+// would every head after it, and the key would serve nobody.
+//
+// The claim belongs to the stand-in until deliver makes a lease of it. deliver takes the recipient
+// out of the queue with queues.mu held, so a caller that gives up at that moment either has left
+// already, or gets the lease. On every other path the stand-in withdraws the claim.
+type standIn struct {
+	*waiter
+	values  borrowedValues
+	dismiss context.CancelFunc // makes it withdraw its claim. No caller's cancellation does that by itself
+	ahead   int                // the most waiters that were ahead of it in the store's queue
+}
+
+// borrowedValues is a context with the values of whichever waiter is first in the queue. The stand-in
+// can't keep one caller's context, because Gin and Fiber reuse it when the call has returned.
+type borrowedValues struct {
+	context.Context
+	mu   sync.Mutex      // held during a lookup, so that the lender can't return meanwhile
+	from context.Context // guarded by mu
+}
+
+// Value implements context.Context.
+func (v *borrowedValues) Value(key any) any {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.from.Value(key)
+}
+
+func (v *borrowedValues) borrow(ctx context.Context) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.from = ctx
+}
+
+// waited returns the time since w's call began.
+func (w *waiter) waited() time.Duration { return w.lock.client.now().At - w.began }
+
+// sameRequest reports whether other can use a grant that w has requested.
+func (w *waiter) sameRequest(other *waiter) bool {
+	return w.lock.claim(true) == other.lock.claim(true) && w.lock.client.opts.Handover == other.lock.client.opts.Handover
+}
+
+// needsStandIn reports whether a head has given up, the first waiter has used half of its time,
+// and the second could inherit its place. It is called with mu held.
+func (q *queue) needsStandIn() bool {
+	if !q.headGaveUp || len(q.waiters) < 2 {
+		return false
+	}
+	first := q.waiters[0]
+	end, timed := first.ctx.Deadline()
+	return timed && time.Until(end) < first.waited() && first.sameRequest(q.waiters[1])
+}
+
+// standIn returns the head if it is a stand-in, and otherwise nil. It is called with mu held.
+func (q *queue) standIn() *standIn {
+	if q.head == nil {
+		return nil
+	}
+	return q.head.standIn
+}
+
+// startStandIn makes a stand-in for the first waiter the head. It is called with mu held.
+func (q *queue) startStandIn() {
+	first := q.waiters[0]
+	c := first.lock.client
+	s := &standIn{values: borrowedValues{Context: context.Background()}}
+	s.waiter = &waiter{
+		standIn: s, lock: first.lock, claim: first.claim, multi: first.multi, began: c.now().At,
+		waits: true, reportedWaiting: true, place: place{queue: q},
+	}
+	s.values.borrow(first.ctx)
+	s.ctx, s.dismiss = context.WithCancel(&s.values)
+	q.makeHead(s.waiter, first)
+	longSilence := first.waited() / 2
+	c.background(func() {
+		defer s.dismiss()
+		defer q.resign(s.waiter)
+		s.request(longSilence)
+	})
+}
+
+// firstLeft is called, with queues.mu held, after the first waiter has given up. That is the only
+// time at which a stand-in is dismissed, so no waiter loses a place that it would have kept as the
+// head. The stand-in stays for the next waiter, unless it has queued almost as long as gone did.
+// Without that limit, the callers of quiet clients would time out behind the stand-ins of busy ones.
+func (s *standIn) firstLeft(gone *waiter) {
+	waiters := s.queue.waiters
+	if len(waiters) == 0 {
+		s.dismiss()
+		return
+	}
+	s.values.borrow(waiters[0].ctx)
+	if !s.sameRequest(waiters[0]) || s.waited() > gone.waited()/4*3 {
+		s.dismiss()
+	}
+}
+
+// request is [waiter.run] for a stand-in, but ends at the first store error. The first waiter then
+// becomes the head itself, and decides whether to retry.
+//
+// If the stand-in is dismissed after longSilence without any response, that counts as a store error.
+// Otherwise the waiters would blame the last known holder for as long as the store hangs.
+func (s *standIn) request(longSilence time.Duration) {
+	c := s.lock.client
+	s.claim.ID = c.nextID()
+	result, err := s.attempt()
+	if err != nil && s.attempts > 0 && s.waited() > longSilence {
+		s.recordFailure(workers.ErrNoAnswer, s.began)
+	}
+	for errors.Is(result.err, driver.ErrHeld) {
+		held := asHeld(result.err)
+		s.ahead = max(s.ahead, held.Place-1)
+		if s.handleHeld(held, result.sent.At) != nil {
+			return
+		}
+		result, err = s.attempt()
+	}
+	switch {
+	case err != nil: // attempt has withdrawn the claim
+	case result.err != nil:
+		s.recordFailure(result.err, result.sent.At-result.priorOutage)
+		c.opts.Observer.trouble("acquire", s.claim.Key, result.err)
+		s.withdraw()
+	default:
+		s.claim.Grant = result.grant
+		if !s.deliver(result.sent) {
+			s.withdraw()
+		}
+	}
+}
+
+// untilFinalTry returns when the stand-in makes a final attempt: margin before the deadline of the
+// first waiter or, if that time has passed, of the last. An attempt for every waiter would overload a
+// record store, and so would attempts from far back in the store's queue. The second place counts as
+// the front, because the withdrawal of the previous head may still be in flight.
+func (s *standIn) untilFinalTry(margin time.Duration) time.Duration {
+	q := s.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if s.answer.held.Place > 2 || len(q.waiters) == 0 {
+		return never
+	}
+	for _, w := range []*waiter{q.waiters[0], q.waiters[len(q.waiters)-1]} {
+		if end, timed := w.ctx.Deadline(); timed && time.Until(end) > margin {
+			return time.Until(end) - margin
+		}
+	}
+	return never
+}
+
+// deliver turns the grant, whose request was sent at sent, into a lease for the first goroutine that
+// still waits. The lease has that caller's options and context values. deliver reports false if the
+// caller can't use the grant, or if there is none.
+func (s *standIn) deliver(sent term.Instant) (delivered bool) {
+	q := s.queue
+	q.change(func() {
+		i := q.firstWaiting()
+		if i < 0 || !s.sameRequest(q.waiters[i]) {
+			return
+		}
+		next, now := q.waiters[i], s.lock.client.now()
+		l := newLease(&waiter{ctx: next.ctx, lock: next.lock, claim: s.claim, mayArriveUntil: s.mayArriveUntil, place: s.place}, sent)
+		if l == nil {
+			return
+		}
+		// If each overloaded client used all its hand-overs, the waiters of quiet clients would time out
+		// behind them. The queued clients therefore share half of the time that next has waited. Each
+		// gets at least three round trips, because passing the key to another client takes two.
+		if s.ahead > 0 {
+			l.claim.handOverUntil = now.At + max(next.waited()/2/time.Duration(s.ahead+1), 3*(now.At-sent.At))
+		}
+		q.waiters = slices.Delete(q.waiters, i, i+1)
+		q.give(l, now)
+		next.handed, next.attempts, delivered = l, s.attempts, true
+		close(next.turn)
+	})
+	return delivered
+}

@@ -1,0 +1,72 @@
+package main
+
+func standInMutants() []mutant {
+	in := func(file, name, from, to, test string) mutant {
+		return mutant{"stand-in: " + name, file, []change{{from, to}}, suite{"internal/overloadtest", test}}
+	}
+	const (
+		file      = "standin.go"
+		options   = "TestADeliveredLeaseHasItsCallersOptions"
+		skips     = "TestAGrantSkipsCallersThatCannotUseIt"
+		withdraws = "TestAStandInWithdrawsAGrantThatItCannotDeliver"
+		quiet     = "TestAQuietClientIsServedBesideOverloadedOnes"
+		hangs     = "TestTimeoutsBlameAStoreThatHangs"
+		inspect   = "TestInspectCountsEachCallerOnce"
+	)
+	return []mutant{
+		in("handover.go", "there is none", "head.ctx.Err() != nil", "false", "TestAnOverloadedMutexKeepsServing"),
+		in("handover.go", "another follows a store error", "head.ctx.Err() != nil", "true", "TestACallerGetsThePermanentErrorThatEndedAStandIn"),
+		in(file, "it starts although nobody gave up", "!q.headGaveUp || ", "", "TestWithoutATimeoutEachHeadIsACaller"),
+		in(file, "it starts for a waiter with time left", "time.Until(end) < first.waited()", "!end.IsZero()", "TestAWaiterWithMostOfItsTimeLeftIsItsOwnHead"),
+		in("handover.go", "any waiter's exit dismisses it", "if i == 0 {", "if true {", "TestCancelledCallersDoNotStarveAPatientOne"),
+		in(file, "it stays without waiters", "s.dismiss()\n\t\treturn", "return", inspect),
+		in(file, "it stays for other options", "!s.sameRequest(waiters[0]) || ", "", options),
+		in(file, "it stays for ever", " || s.waited() > gone.waited()/4*3", "", quiet),
+		in(file, "it keeps the first caller's context", "s.values.borrow(waiters[0].ctx)", "", "TestNobodyReadsTheContextOfACallThatHasReturned"),
+		in(file, "any claim will do", "w.lock.claim(true) == other.lock.claim(true) && ", "", options),
+		in(file, "any Handover will do", " && w.lock.client.opts.Handover == other.lock.client.opts.Handover", "", options),
+		in(file, "it delivers to other options", " || !s.sameRequest(q.waiters[i])", "", skips),
+		in(file, "it delivers to a cancelled caller", "q.firstWaiting()", "min(0, len(q.waiters)-1)", skips),
+		in(file, "it delivers to the last waiter", "q.firstWaiting()", "len(q.waiters) - 1", "TestAnOverloadedMutexKeepsServing"),
+		in(file, "the lease has the first caller's options", "lock: next.lock", "lock: s.lock", options),
+		in(file, "the lease counts from the response", "place: s.place}, sent)", "place: s.place}, now)", "TestADeliveredLeaseCountsFromItsRequest"),
+		in(file, "it withdraws a delivered grant", "s.attempts, true", "s.attempts, false", "TestRandomCallers"),
+		in(file, "it keeps an undelivered grant", "if !s.deliver(result.sent) {", "if !s.deliver(result.sent) && false {", withdraws),
+		in(file, "it keeps its claim after a store error", "result.err)\n\t\ts.withdraw()", "result.err)", withdraws),
+		in(file, "silence is no store error", "s.waited() > longSilence", "false", hangs),
+		in(file, "any dismissal is a store error", " && s.waited() > longSilence", "", "TestAnEarlyDismissalDoesNotBlameTheStore"),
+		in("handover.go", "a waiter ignores its attempt", "w.attempts = 1", "", hangs),
+		in("handover.go", "hand-overs have no time limit", "now.At > k.handOverUntil", "false", quiet),
+		in("handover.go", "an outage counts from its start", "caller.began", "head.began", "TestAnOutageFailsAWaiterAfterOneTTL"),
+		in("handover.go", "the observer misses its waiters", "w.reportWaiting(held)", "", "TestTheObserverHearsOfEveryCallerThatTimesOut"),
+		in("inspect.go", "Inspect counts it as a caller", " && q.standIn() == nil", "", inspect),
+		in(file, "no final attempt for the first waiter", "{q.waiters[0], ", "{", "TestWaitersFindAKeyThatWasFreedWithoutANotification"),
+		in(file, "no final attempt for the last waiter", ", q.waiters[len(q.waiters)-1]}", "}", "TestAStandInMakesAFinalAttemptForItsLastWaiter"),
+		in(file, "final attempts from far back", "s.answer.held.Place > 2 || ", "", "TestAStandInFarBackMakesNoFinalAttempt"),
+		{"stand-in: the simulator finds two holders", file, []change{{"s.attempts, true", "s.attempts, false"}}, suite{"test/sim/world", "TestEveryPropertyHoldsUnderOverload"}},
+	}
+}
+
+func leavingMutants() []mutant {
+	in := func(file, name, from, to, test string) mutant {
+		return mutant{"leaving in time: " + name, file, []change{{from, to}}, suite{"internal/overloadtest", test}}
+	}
+	const (
+		file  = "leave.go"
+		which = "TestWhichWaitersLeaveTheQueue"
+		spell = "TestAWaiterIsServedAfterASlowSpell"
+	)
+	return []mutant{
+		in(file, "a mutex leaves", "w.claim.Exclusive() || ", "", which),
+		in(file, "on every store", " || !w.lock.client.traits.SingleRoundTrip", "", which),
+		in(file, "from a short queue", "!p.inLongQueue || ", "", which),
+		in(file, "the weight does not count", "/w.claim.Weight", "", which),
+		in(file, "before the final attempt", "!w.madeFinalTry", "false", "TestAWaiterWithoutADeadlineNeverLeaves"),
+		in(file, "a round trip too early", "2*p.roundTrip", "3*p.roundTrip", "TestAWaiterStaysWhileAReleaseCanReachIt"),
+		in(file, "by the slowest response", "min(cmp.Or(", "max(cmp.Or(", "TestOneSlowResponseDoesNotMakeAWaiterLeave"),
+		in(file, "no return to the queue", "if untilLeaving > 0 {", "if false {", spell),
+		in(file, "no withdrawal of an unanswered attempt", "w.hasUnansweredAttempt()", "false", "TestAWaiterThatHasLeftWithdrawsAnUnansweredAttempt"),
+		in("attempt.go", "with the caller's deadline", "withoutDeadline{ctx}", "w.ctx", "TestALateAttemptToLeaveIsNotInterruptedAndLeavesNothing"),
+		{"leaving in time: not on Redis", "redis/redis.go", []change{{"SingleRoundTrip:       true,", ""}}, suite{"redis/goredis", "TestAnOverloadedSemaphoreKeepsServing"}},
+	}
+}
