@@ -33,16 +33,27 @@ func find(text, pattern string) []string {
 }
 
 // guaranteesByTestName returns guarantees.md with the names of the subtests as headings and as
-// the labels of table rows. A heading that differs from its subtest is followed by a "Test:" line.
+// the labels of table rows.
 func guaranteesByTestName(t *testing.T) string {
 	t.Helper()
 	text := read(t, "../../docs/reference/guarantees.md")
-	marked := regexp.MustCompile("(?m)^## (.*)\n\n\\*Test:\\* `(.*)`$")
-	for _, found := range marked.FindAllStringSubmatch(text, -1) {
-		heading, name := found[1], found[2]
+	for heading, name := range map[string]string{ // the other subtests are named like their headings
+		"Idempotent retries":            "Idempotence",
+		"Minimum hold time":             "Keep",
+		"Read-write locks":              "ReaderWriter",
+		"Semaphores":                    "Counting",
+		"FIFO fairness":                 "Fairness",
+		"Waking waiters":                "Wakeup",
+		"Cancelling an acquire":         "Withdrawal",
+		"Late requests":                 "LateRequest",
+		"Lock names":                    "AnyKey",
+		"Listing holders and waiters":   "Listing",
+		"Requested and forced releases": "Revocation",
+	} {
 		text = strings.ReplaceAll(text, "\n| ["+heading+"]", "\n| ["+name+"]")
+		text = strings.ReplaceAll(text, "\n## "+heading+"\n", "\n## "+name+"\n")
 	}
-	return marked.ReplaceAllString(text, "## $2")
+	return text
 }
 
 func TestGuaranteesAreTheSubtestsOfTheSuite(t *testing.T) {

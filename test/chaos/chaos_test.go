@@ -103,13 +103,17 @@ func TestTheGuaranteesNameEachFault(t *testing.T) {
 		t.Fatal("docs/reference/guarantees.md has no section Under faults")
 	}
 	var got, want []string
-	for _, row := range regexp.MustCompile(`(?m)^\| ([^|]+) \| ([^|]+) \| yes \|`).FindAllStringSubmatch(section, -1) {
-		got = append(got, row[1]+": "+row[2])
+	for _, row := range regexp.MustCompile(`(?m)^\| (yes|with a quarantine|no) \| ([^|]+) \|$`).FindAllStringSubmatch(section, -1) {
+		for name := range strings.SplitSeq(row[2], "; ") {
+			got = append(got, name+": "+row[1])
+		}
 	}
 	for _, f := range faults {
 		want = append(want, f.name+": "+string(f.exclusion))
 	}
+	slices.Sort(got)
+	slices.Sort(want)
 	if !slices.Equal(got, want) {
-		t.Errorf("rows of docs/reference/guarantees.md:\ngot  %q\nwant %q", got, want)
+		t.Errorf("faults in docs/reference/guarantees.md:\ngot  %q\nwant %q", got, want)
 	}
 }

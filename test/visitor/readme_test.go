@@ -1,6 +1,7 @@
 package visitor_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -42,6 +43,29 @@ func TestTheCommandsOfTheDocumentsRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Run("guides", func(t *testing.T) { runGuides(t, repo) })
+}
+
+func TestTheGoSampleOfTheReadmeRuns(t *testing.T) {
+	const program = `package main
+import ("context"; "fmt")
+%s
+func pay(_ context.Context, token pawl.Token) error { fmt.Println("paying", token.Key); return nil }
+func main() { fmt.Println(sample(context.Background())) }
+func sample(ctx context.Context) error { %s }`
+
+	code := slices.DeleteFunc(blocks(read(t, "../..", "README.md")), func(b block) bool { return b.lang != "go" })
+	if len(code) != 1 {
+		t.Fatalf("got %d blocks of Go, want one", len(code))
+	}
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	imports, body, _ := strings.Cut(strings.ReplaceAll(code[0].text, "localhost:6379", server.Addr), "\n\n")
+	file := filepath.Join(t.TempDir(), "main.go")
+	if err := os.WriteFile(file, fmt.Appendf(nil, program, imports, body), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := run(t, "../..", nil, "go", "run", file), "paying invoice/42\n<nil>\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }
 
 // TestTheDocumentsPointSomewhere follows every relative link in every document, to the
@@ -172,6 +196,19 @@ func TestTheArchitectureNamesWhatExists(t *testing.T) {
 	}
 	if names == 0 {
 		t.Error("got no names at all: this test does not look where it should")
+	}
+}
+
+// ARCHITECTURE.md leads to packages, and their comments lead to the files.
+func TestThePackageCommentsBehindTheArchitectureNameWhatExists(t *testing.T) {
+	named := regexp.MustCompile(`\s(\w+\.go)\b`)
+	for file := range strings.FieldsSeq(run(t, "../..", nil, "git", "grep", "-l", "^// # Reading the source$", "--", "*.go")) {
+		comment, _, _ := strings.Cut(read(t, "../..", file), "\npackage ")
+		for _, m := range named.FindAllStringSubmatch(comment, -1) {
+			if _, err := os.Stat(filepath.Join("../..", filepath.Dir(file), m[1])); err != nil {
+				t.Errorf("%s names %s, which does not exist", file, m[1])
+			}
+		}
 	}
 }
 

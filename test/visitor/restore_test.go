@@ -30,7 +30,8 @@ func TestTheEtcdRestoreStepsRaiseCopiedTokens(t *testing.T) {
 		}
 		return token
 	}
-	steps := slices.DeleteFunc(blocks(read(t, "../..", "docs/stores/etcd.md")), func(b block) bool { return b.lang != "sh" })
+	_, section, _ := strings.Cut(read(t, "../..", "docs/stores/etcd.md"), "## Restore a backup\n")
+	steps := slices.DeleteFunc(blocks(section), func(b block) bool { return b.lang != "sh" })
 	if len(steps) != 1 {
 		t.Fatalf("got %d shell blocks, want one", len(steps))
 	}

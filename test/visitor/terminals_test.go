@@ -39,6 +39,7 @@ func followPage(t *testing.T, repo, name string, env []string, redis *testserver
 				t.Errorf("line %d: .ci/run does not run %q", b.line, text)
 			}
 		case marked(`run by test/clients`): // see testGoStartPage
+		case marked(`run as a function`): // see TestTheGoSampleOfTheReadmeRuns
 		case marked(`terminal (\d)`):
 			in(m[1]).run(text)
 		case marked(`(\S+) of terminal (\d)`):
@@ -61,10 +62,6 @@ func followPage(t *testing.T, repo, name string, env []string, redis *testserver
 			url := in(m[1]).await(`http://127\.0\.0\.1:[0-9]+ `)
 			if url = strings.TrimSpace(url); !strings.Contains(page(t, url+"/v1/locks"), `"key":"shown"`) || !strings.Contains(page(t, url), "<html") {
 				t.Errorf("line %d: the server does not show the lock of the first terminal", b.line)
-			}
-		case b.lang == "go": // a part of a program
-			if tests := flat(read(t, repo, "example_readme_test.go")); !strings.Contains(tests, flat(text)) {
-				t.Errorf("line %d: example_readme_test.go does not have this code", b.line)
 			}
 		case b.lang == "python", b.lang == "js": // test/clients runs these pages
 			if !strings.Contains(read(t, repo, "docs/start/python.md")+read(t, repo, "docs/start/node.md"), b.text) {
