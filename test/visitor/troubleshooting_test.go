@@ -1,0 +1,151 @@
+package visitor_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
+)
+
+// The comment above each transcript in troubleshooting.md names an incident. The test causes that
+// incident, types the commands, and compares their output with the page. With -v it logs the output.
+func TestTroubleshootingShowsRealOutput(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds the CLI, and waits for its timeouts")
+	}
+	testserver.Require(t, "redis", "redis-server", "redis-cli")
+	bin := t.TempDir()
+	if err := testserver.BuildCLI(bin); err != nil {
+		t.Fatal(err)
+	}
+	transcripts := make(map[string][]block)
+	for _, b := range blocks(read(t, "../..", "docs/guides/troubleshooting.md")) {
+		if b.lang == "console" {
+			transcripts[b.mark] = append(transcripts[b.mark], b)
+		}
+	}
+	for name, cause := range map[string]func(*incident){
+		"a job on two machines": func(in *incident) { in.script("report.sh", "echo sending the report") },
+		"a hung holder":         func(in *incident) { in.queue("deploy", 1) },
+		"a long queue":          func(in *incident) { in.queue("export", 3) },
+		"a deleted key": func(in *incident) {
+			in.script("import.sh", `redis-cli -u "$PAWL_URL" FLUSHALL >/dev/null; exec sleep 120`)
+		},
+		"a closed port": func(in *incident) {
+			in.script("deploy.sh", "echo deploying")
+			in.addr = "127.0.0.1:" + testserver.FreePort(in.t)
+		},
+	} {
+		mark := "<!-- incident: " + name + " -->"
+		shown := transcripts[mark]
+		delete(transcripts, mark)
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if len(shown) == 0 {
+				t.Fatal("the page has no transcript of this incident")
+			}
+			in := &incident{t: t, bin: bin, home: t.TempDir(), addr: testserver.StartRedis(t, testserver.RedisOptions{}).Addr}
+			cause(in)
+			for _, b := range shown {
+				in.replay(b)
+			}
+		})
+	}
+	for _, rest := range transcripts {
+		t.Errorf("line %d: no comment names a known incident for this transcript", rest[0].line)
+	}
+}
+
+// An incident is the operator's machine and Redis server in one section of the page.
+type incident struct {
+	t               *testing.T
+	bin, home, addr string
+	exitCode        int    // of the last command
+	holder          string // the last holder ID that a command has printed
+}
+
+func (in *incident) env() []string {
+	return []string{"PATH=" + in.bin + ":" + os.Getenv("PATH"), "HOME=" + in.home, "PAWL_URL=redis://" + in.addr}
+}
+
+func (in *incident) script(name, commands string) {
+	if err := os.WriteFile(filepath.Join(in.home, name), []byte("#!/bin/sh\n"+commands+"\n"), 0o755); err != nil {
+		in.t.Fatal(err)
+	}
+}
+
+// queue gives key a holder that never finishes, and waiters.
+func (in *incident) queue(key string, waiters int) {
+	in.script(key+".sh", "exec sleep 600")
+	for n := range 1 + waiters {
+		openTerminal(in.t, in.home, in.env()).start(fmt.Sprintf("exec pawl run --ttl 5m %s -- ./%[1]s.sh\n", key))
+		want := "is held"
+		if n > 0 {
+			want = fmt.Sprint("waiting: ", n)
+		}
+		polltest.Until(in.t, want, func() bool { return strings.Contains(in.enter("pawl show "+key), want) })
+	}
+}
+
+// replay enters each command of a transcript, and looks for the page's lines in its output, in order.
+// The output may have more lines, because a stall adds warnings, and the page cuts some with three dots.
+func (in *incident) replay(b block) {
+	for _, step := range regexp.MustCompile(`(?m)^\$ `).Split(b.text, -1)[1:] {
+		command, want, _ := strings.Cut(step, "\n")
+		got := in.enter(command)
+		in.t.Logf("\n$ %s\n%s", command, got)
+		rest := slices.Collect(strings.Lines(mask(got)))
+		for line := range strings.Lines(mask(want)) {
+			if strings.TrimSpace(line) == "..." {
+				continue
+			}
+			i := slices.Index(rest, line)
+			if i < 0 {
+				in.t.Fatalf("line %d: %s: got\n%swant the line\n%s", b.line, command, mask(got), line)
+			}
+			rest = rest[i+1:]
+		}
+	}
+}
+
+const holderID = `\b[0-9a-f]{8}\.\w+`
+
+// enter runs a command with the real holder's ID, and returns its output with the page's address.
+// The shell's $? is that of the previous command.
+func (in *incident) enter(command string) string {
+	id := regexp.MustCompile(holderID)
+	cmd := exec.CommandContext(in.t.Context(), "sh", "-c", fmt.Sprintf("(exit %d); %s", in.exitCode, id.ReplaceAllString(command, in.holder)))
+	cmd.Dir, cmd.Env = in.home, in.env()
+	out, err := cmd.CombinedOutput()
+	if exit := new(exec.ExitError); err != nil && !errors.As(err, &exit) {
+		in.t.Fatal(err)
+	}
+	in.exitCode = cmd.ProcessState.ExitCode()
+	if m := regexp.MustCompile("id: (" + holderID + ")").FindSubmatch(out); m != nil {
+		in.holder = string(m[1])
+	}
+	return strings.ReplaceAll(string(out), in.addr, "127.0.0.1:6379")
+}
+
+// mask replaces what differs between two runs. Exit codes and queue positions stay.
+func mask(output string) string {
+	for _, part := range []struct{ pattern, with string }{
+		{`\S+ pid \d+`, "PROCESS"},
+		{holderID, "ID"},
+		{`\b\d{16}\b`, "TOKEN"},
+		{`\b(\d[\d.]*(ms|s|m|h))+\b`, "DURATION"},
+		{`\d+ times?\b`, "N times"},
+		{`file://\S+`, "FILES"}, // the default directory depends on the user
+	} {
+		output = regexp.MustCompile(part.pattern).ReplaceAllString(output, part.with)
+	}
+	return output
+}
