@@ -2,14 +2,21 @@
 
 import sys
 from abc import ABC, abstractmethod
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from types import FrameType, TracebackType
-from typing import Generic, TypeVar
+from typing import Any, Generic, Protocol, TypeVar, overload
 
 from . import _nesting, _tasks
 from ._held import Held
+from ._transaction import Transaction
 
 T = TypeVar("T")
 H = TypeVar("H", bound=Held)
+T_co = TypeVar("T_co", covariant=True)
+
+
+class Begins(Protocol[T_co]):
+    def begin(self) -> T_co: ...
 
 
 class Blocks(ABC, Generic[H]):
@@ -24,6 +31,33 @@ class Blocks(ABC, Generic[H]):
 
     @abstractmethod
     async def acquire_async(self) -> H: ...
+
+    @overload
+    def transaction(self, db: Begins[AbstractContextManager[T]], /) -> AbstractContextManager[T]: ...
+    @overload
+    def transaction(
+        self, db: Begins[AbstractAsyncContextManager[T]], /
+    ) -> AbstractAsyncContextManager[T]: ...
+    @overload
+    def transaction(self, db: object, /) -> Any: ...
+    def transaction(self, db: object, /) -> Any:
+        """Return a block that locks, begins a transaction, fences the key, and then commits and releases::
+
+            with client.mutex("invoice/42", wait=20, max_hold=60).transaction(sessions) as session:
+                session.get(Invoice, 42).paid = True
+
+        If the block raises nothing, it has committed. After a PawlError, it has not. After a connection
+        error or a cancellation, it may have. Don't commit inside the block. To roll back, raise an exception.
+        Write only through the object that the block gets. current_lease() returns the block's lease.
+
+        It needs an exclusive lock, and the table from fence_table. Set max_hold, so that PostgreSQL ends
+        the transaction of a frozen holder.
+
+        Args:
+            db: A SQLAlchemy sessionmaker or engine, django.db.connection, or a psycopg or asyncpg pool.
+                The block gets a session or a connection. If db is async, write `async with`.
+        """
+        return Transaction(self, db)
 
     def __enter__(self) -> H:
         caller, lease = sys._getframe(1), self.acquire()

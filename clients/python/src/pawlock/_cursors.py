@@ -64,7 +64,7 @@ def cursor_of(db: Any) -> Any:
         return db
     if is_async_sqlalchemy(db) or _is_asyncpg(db):
         raise TypeError(f"this {type(db).__name__} is async: write await lease.fence_async(...)")
-    if _is_sqlalchemy(db):
+    if is_sqlalchemy(db):
         return SQLAlchemyCursor(db.connection() if is_session(db) else db)
     return db
 
@@ -73,19 +73,19 @@ def async_cursor_of(db: Any) -> Any:
     """Like cursor_of, for anything async but SQLAlchemy."""
     if hasattr(db, "fetchall"):
         return db
-    if _is_sqlalchemy(db):
+    if is_sqlalchemy(db):
         raise TypeError(f"this {type(db).__name__} is not async: write lease.fence(...)")
     return AsyncpgCursor(db) if _is_asyncpg(db) else db
 
 
 def is_async_sqlalchemy(db: Any) -> bool:
     # A decorator can hide that a method is async. Before Python 3.12, SQLModel's does so for execute.
-    return _is_sqlalchemy(db) and any(
+    return is_sqlalchemy(db) and any(
         inspect.iscoroutinefunction(getattr(db, method, None)) for method in ("execute", "commit")
     )
 
 
-def _is_sqlalchemy(db: Any) -> bool:
+def is_sqlalchemy(db: Any) -> bool:
     return not hasattr(db, "fetchall") and (is_session(db) or hasattr(db, "exec_driver_sql"))
 
 

@@ -23,9 +23,9 @@ _leases: ContextVar[tuple[Lease, ...]] = ContextVar("pawlock", default=())
 
 
 def current_lease(key: str | None = None) -> Lease:
-    """Return the lease of the innermost running function that is decorated with a lock.
+    """Return the lease of the innermost transaction block, or function that is decorated with a lock.
 
-    Pass key to select the function that holds that key. Raise PawlError if there is no such function.
+    Pass key to select the lease on that key, as in a multi's transaction. Raise PawlError if there is none.
     """
     for lease in reversed(_leases.get()):
         if key in (None, lease.key):
@@ -35,14 +35,13 @@ def current_lease(key: str | None = None) -> Lease:
 
 
 @contextmanager
-def _current(lease: Lease) -> Iterator[None]:
-    outer = _leases.get()
-    _leases.set((*outer, lease))
+def as_current(*leases: Lease) -> Iterator[None]:
+    _leases.set((*_leases.get(), *leases))
     try:
         yield
     finally:
-        if lease in _leases.get():  # The garbage collector closes a coroutine in any context.
-            _leases.set(outer)
+        if leases[0] in _leases.get():  # The garbage collector closes a coroutine in any context.
+            _leases.set(tuple(lease for lease in _leases.get() if lease not in leases))
 
 
 def decorate(function: Callable[..., Any], pattern: str, lock: Callable[[str], Any]) -> Any:
@@ -58,7 +57,7 @@ def decorate(function: Callable[..., Any], pattern: str, lock: Callable[[str], A
 
     @functools.wraps(function)
     def plain(*args: Any, **kwargs: Any) -> Any:
-        with lock(key(args, kwargs)) as lease, _current(lease):
+        with lock(key(args, kwargs)) as lease, as_current(lease):
             result = function(*args, **kwargs)
             if inspect.iscoroutine(result):  # Another decorator hides an async function.
                 result.close()
@@ -70,7 +69,7 @@ def decorate(function: Callable[..., Any], pattern: str, lock: Callable[[str], A
     @functools.wraps(function)
     async def in_task(*args: Any, **kwargs: Any) -> Any:
         async with lock(key(args, kwargs)) as lease:
-            with _current(lease):
+            with as_current(lease):
                 return await function(*args, **kwargs)
 
     return in_task if inspect.iscoroutinefunction(function) else plain

@@ -7,6 +7,7 @@ which no setting of a connection changes. Only SQLite, which has no such setting
 import inspect
 import logging
 import sys
+from abc import ABC, abstractmethod
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, TypeVar
@@ -52,17 +53,14 @@ def _known(dialect: str) -> str:
     return dialect
 
 
-class Guard:
-    """One check of one token."""
+class Statements(ABC):
+    """Runs the statements of _steps with any library, synchronous or not."""
 
-    def __init__(self, dialect: str, resource: str | None, key: str, token: int, shared: bool) -> None:
-        self._resource = key if resource is None else resource
-        self._dialect, self._key, self._token, self._shared = _known(dialect), key, token, shared
-        self._what = f"fence {self._resource!r}"
-        if not 0 < len(self._resource.encode()) <= MAX_RESOURCE or "\0" in self._resource:
-            raise ValueError(f"{self._what}: the resource must be 1 to {MAX_RESOURCE} bytes, without NUL")
-        if token <= 0:
-            raise PawlError(f"{self._what}: lock {key!r} has no token. Use a store that issues tokens")
+    def __init__(self, dialect: str) -> None:
+        self._dialect = _known(dialect)
+
+    @abstractmethod
+    def _steps(self, cursor: Any) -> Steps[None]: ...
 
     def run(self, db: Any) -> None:
         cursor = _cursors.cursor_of(db)
@@ -104,6 +102,20 @@ class Guard:
                     sql = steps.throw(_with_hint(error, self._dialect))
                 else:
                     sql = steps.send(value)
+
+
+class Guard(Statements):
+    """One check of one token."""
+
+    def __init__(self, dialect: str, resource: str | None, key: str, token: int, shared: bool) -> None:
+        super().__init__(dialect)
+        self._resource = key if resource is None else resource
+        self._key, self._token, self._shared = key, token, shared
+        self._what = f"fence {self._resource!r}"
+        if not 0 < len(self._resource.encode()) <= MAX_RESOURCE or "\0" in self._resource:
+            raise ValueError(f"{self._what}: the resource must be 1 to {MAX_RESOURCE} bytes, without NUL")
+        if token <= 0:
+            raise PawlError(f"{self._what}: lock {key!r} has no token. Use a store that issues tokens")
 
     def _steps(self, cursor: Any) -> Steps[None]:
         if not hasattr(cursor, "fetchall"):

@@ -161,7 +161,7 @@ class Lease(Held):
                 lease.fence(session, "postgres")
                 session.get(Invoice, 42).paid = True
 
-        Roll back after any error. It needs the table from fence_table.
+        Roll back after any error. It needs the table from fence_table. Lock.transaction does all these steps.
 
         Args:
             cursor: A DB-API cursor in the transaction, or a SQLAlchemy Session or Connection.

@@ -1,0 +1,192 @@
+"""A lock and a fenced transaction in one block.
+
+Success means committed: a last statement proves that the fenced transaction is still open and has not failed.
+A PawlError means not committed: once the commit begins, a loss neither cancels it nor becomes an error.
+"""
+
+import math
+from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from typing import Any, NoReturn
+
+from . import _cursors, _databases
+from ._databases import Begun
+from ._decorator import as_current
+from ._errors import PawlError
+from ._fence import Guard, Statements, Steps
+from ._held import Held
+from ._lease import Lease
+
+# Each marker disappears when its transaction ends. On PostgreSQL, a savepoint would cost a subtransaction.
+POSTGRES_MARKER = "SELECT set_config('pawl.fenced', 'on', true)"
+SAVEPOINT_MARKER = "SAVEPOINT pawl_fence"
+# It skips the settings that are already stricter, or that the server lacks. tcp_user_timeout shows no unit.
+AND_SET_TIMEOUTS = """ || count(set_config(name, '{0}ms', true))
+FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout',
+    'tcp_user_timeout', 'lock_timeout']) name, current_setting(name, true) setting
+WHERE (CASE WHEN setting ~ '[a-z]' THEN setting ELSE setting || 'ms' END)::interval
+    NOT BETWEEN '1ms' AND '{0}ms'"""
+MAX_TIMEOUT_MS = 2**31 - 1
+
+
+class Transaction:
+    """The result of Lock.transaction. It suppresses no exception, not even psycopg's Rollback."""
+
+    def __init__(self, lock: Any, db: Any) -> None:
+        self._block: Any
+        if begin := _databases.begin_of(db):
+            self._block = _run(lock, begin, db)
+        elif async_begin := _databases.async_begin_of(db):
+            self._block = _run_async(lock, async_begin, db)
+        else:
+            raise TypeError(
+                f"transaction got a {type(db).__name__}. To write through your own session or connection, "
+                "use lease.fence. Otherwise pass a SQLAlchemy sessionmaker or engine, django.db.connection, "
+                "or a psycopg 3 or asyncpg pool, and write only through the object that the block gets"
+            )
+        self._used = False
+
+    def __enter__(self) -> Any:
+        self._use("__enter__", "this database is async: write async with lock.transaction(...)")
+        return self._block.__enter__()
+
+    def __exit__(self, *error: object) -> None:
+        self._block.__exit__(*error)
+
+    async def __aenter__(self) -> Any:
+        self._use("__aenter__", "this database is not async: write with lock.transaction(...), in a thread")
+        return await self._block.__aenter__()
+
+    async def __aexit__(self, *error: object) -> None:
+        await self._block.__aexit__(*error)
+
+    def __call__(self, function: object) -> NoReturn:
+        raise TypeError("transaction is not a decorator: put a with statement inside the function")
+
+    def _use(self, enter: str, advice: str) -> None:
+        if not hasattr(self._block, enter):
+            raise TypeError(advice)
+        if self._used:
+            raise RuntimeError("this transaction was already used: call transaction again for each block")
+        self._used = True
+
+
+@contextmanager
+def _run(lock: Any, begin: _databases.Begin, db: Any) -> Iterator[Any]:
+    with lock as held, _wrap_hook_errors(held), begin(db, _describe(held)) as begun:
+        _Opening(begun, held).run(begun.cursor)
+        with as_current(*_leases_of(held)):
+            yield begun.target
+        _prepare_commit(begun.cursor, begun.dialect, held)
+        held._begin_commit()
+
+
+@asynccontextmanager
+async def _run_async(lock: Any, begin: _databases.AsyncBegin, db: Any) -> AsyncIterator[Any]:
+    async with lock as held:
+        with _wrap_hook_errors(held):
+            async with begin(db, _describe(held)) as begun:
+                await _Opening(begun, held).run_async(begun.cursor)
+                with as_current(*_leases_of(held)):
+                    yield begun.target
+                if _cursors.is_sqlalchemy(begun.cursor):
+                    await begun.cursor.run_sync(_prepare_commit, begun.dialect, held)
+                else:
+                    await _Closing(begun.dialect, held).run_async(begun.cursor)
+                held._begin_commit()
+
+
+def _prepare_commit(db: Any, dialect: str, held: Held) -> None:
+    """Send a session's pending writes, and raise an error unless a commit would store the block's work."""
+    if _cursors.is_sqlalchemy(db) and not db.in_transaction():
+        raise _ended_early(held)
+    has_hooks = False
+    if _cursors.is_session(db):
+        db.flush()  # The commit would do so, but only after the last check of the lock.
+        has_hooks = bool(db.dispatch.before_commit)
+    _Closing(dialect, held, keep_marker=has_hooks).run(db)
+
+    def check_again(session: Any) -> None:
+        session.flush()
+        _Closing(dialect, held).run(session)
+
+    if has_hooks:  # They can catch a SQL error too. The hook that is added last runs last.
+        _databases.listen(db, "before_commit", check_again, once=True)
+
+
+@contextmanager
+def _wrap_hook_errors(held: Held) -> Iterator[None]:
+    """A hook such as Django's on_commit may use a lock. Its PawlError would say "nothing was committed"."""
+    try:
+        yield
+    except PawlError as error:
+        if held._committing:
+            raise RuntimeError(
+                f"{_describe(held)}: a commit hook has failed, and the transaction may be committed. "
+                "Check the data before you retry"
+            ) from error
+        raise
+
+
+class _Opening(Statements):
+    """Sets the timeouts, fences each key, and marks the transaction for _Closing."""
+
+    def __init__(self, begun: Begun, held: Held) -> None:
+        super().__init__(begun.dialect)
+        self._held, self._leases, self._in_test = held, _leases_of(held), begun.in_test
+        if any(lease._shared for lease in self._leases):
+            raise TypeError(
+                f"{_describe(held)}: it needs exclusive locks, because the fence admits one holder at a "
+                "time. Use a mutex or a write lock, or begin your own transaction inside the shared lock"
+            )
+
+    def _steps(self, cursor: Any) -> Steps[None]:
+        if self._dialect == "postgres":
+            # After max_hold the block can't commit anyway, so these timeouts end no healthy transaction.
+            # A test's transaction would keep them after the block.
+            ms = math.inf if self._in_test else min(lease._max_hold for lease in self._leases) * 1000
+            yield POSTGRES_MARKER + (AND_SET_TIMEOUTS.format(math.ceil(ms)) if ms < MAX_TIMEOUT_MS else "")
+        for lease in self._leases:
+            yield from Guard(self._dialect, None, lease.key, lease.token, shared=False)._steps(cursor)
+        if self._dialect != "postgres":
+            yield SAVEPOINT_MARKER
+        self._held.check()  # The wait for a connection, or for the fence's row, may have outlasted the lease.
+
+
+class _Closing(Statements):
+    """Fails unless the fenced transaction is still open, and can commit."""
+
+    def __init__(self, dialect: str, held: Held, keep_marker: bool = False) -> None:
+        super().__init__(dialect)
+        self._held, self._keep_marker = held, keep_marker
+
+    def _steps(self, cursor: Any) -> Steps[None]:
+        if self._dialect == "postgres":
+            # After a failed statement, PostgreSQL rejects this one, whereas COMMIT would silently roll back.
+            if (yield "SELECT current_setting('pawl.fenced', true)") != "on":
+                raise _ended_early(self._held)
+            return
+        try:
+            yield f"RELEASE {SAVEPOINT_MARKER}"
+        except Exception as error:
+            if _cursors.is_mysql_error(error, 1305) or "no such savepoint" in str(error):
+                raise _ended_early(self._held) from error
+            raise
+        if self._keep_marker:
+            yield SAVEPOINT_MARKER
+
+
+def _ended_early(held: Held) -> RuntimeError:
+    held._committing = True  # Otherwise a LockLostError could replace this error.
+    return RuntimeError(
+        f"{_describe(held)}: the transaction has ended inside the block, so some of its writes may be "
+        "committed. Don't commit or roll back there, and don't continue after a database error"
+    )
+
+
+def _leases_of(held: Any) -> list[Lease]:
+    return list(held) if isinstance(held, Iterable) else [held]
+
+
+def _describe(held: Held) -> str:
+    return f"transaction on {held._name}"

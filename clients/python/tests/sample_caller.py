@@ -1,0 +1,129 @@
+"""Calls a sample of the manual for a sampleRun of test/clients.
+
+sample_caller.py LIBRARY PRINTED CARELESS LIMITED, with the code of the sample and of its two copies.
+Each pool has one connection, so that a dropped connection leaves no broken one in it.
+"""
+
+import asyncio
+import inspect
+import os
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from urllib.parse import urlsplit
+
+import pawlock
+
+LIBRARY = sys.argv[1]
+URL, _, PGBOUNCER = os.environ["DATABASE_URL"].partition("#")
+
+
+class Latest(pawlock.Observer):
+    def acquired(self, lease, waited):
+        self.lease = lease
+
+
+latest = Latest()
+locks = pawlock.Client(os.environ["REDIS_URL"], observer=latest)
+names = {"locks": locks, "suppress": suppress}  # the globals of the samples
+thread = ThreadPoolExecutor(1)  # Django has a connection for each thread.
+
+
+async def set_up():
+    """Return the name of the sample's function, and its arguments."""
+    if LIBRARY == "django":
+        set_up_django()
+        return "increment", (None, 1)
+    if LIBRARY == "engine":
+        return "pay", (locks, open_engine(), 42)
+    return "deposit", (locks, open_engine() if LIBRARY.endswith("session") else await open_pool(), 1)
+
+
+def open_engine():
+    from sqlalchemy import Column, Integer, create_engine, orm, text
+    from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+
+    class Account(orm.declarative_base()):
+        __tablename__ = "account"
+        id, balance = Column(Integer, primary_key=True), Column(Integer)
+
+    names.update(Account=Account, AsyncSession=AsyncSession, text=text)
+    create, driver, options = create_engine, "psycopg2", {}
+    if LIBRARY == "async_session":
+        create = create_async_engine
+        driver, options = ("psycopg", {"prepare_threshold": None}) if PGBOUNCER else ("asyncpg", {})
+    url = URL.replace("postgres:", f"postgresql+{driver}:")
+    return create(url, pool_size=1, max_overflow=0, pool_timeout=600, connect_args=options)
+
+
+async def open_pool():
+    if LIBRARY == "asyncpg":
+        import asyncpg
+
+        cached = 0 if PGBOUNCER else 100
+        return await asyncpg.create_pool(URL, min_size=1, max_size=1, statement_cache_size=cached)
+    import psycopg_pool
+
+    kind = psycopg_pool.ConnectionPool if LIBRARY == "psycopg" else psycopg_pool.AsyncConnectionPool
+    options = {"prepare_threshold": None} if PGBOUNCER else {}
+    pool = kind(URL, min_size=1, open=False, timeout=600, kwargs=options)
+    if opening := pool.open():
+        await opening
+    return pool
+
+
+def set_up_django():
+    import django.conf
+    from django.db import models
+
+    url = urlsplit(URL)
+    database = {"USER": url.username, "HOST": url.hostname, "PORT": url.port, "NAME": url.path[1:]}
+    database["ENGINE"] = "django.db.backends.postgresql"
+    django.conf.settings.configure(DATABASES={"default": database}, TIME_ZONE="UTC")
+    django.setup()
+
+    class Counter(models.Model):
+        value = models.IntegerField()
+
+        class Meta:
+            app_label, db_table = "shop", "counter"
+
+    names["Counter"] = Counter
+
+
+async def call_sample(code, name, arguments):
+    exec(code, names)  # noqa: S102 - it is the manual's
+    if inspect.iscoroutinefunction(names[name]):
+        await names[name](*arguments)
+    else:
+        await asyncio.wrap_future(thread.submit(names[name], *arguments))
+
+
+async def respond(call, work):
+    try:
+        await work
+        told = "success>"
+    except asyncio.CancelledError:
+        told = "cancelled>"
+    except pawlock.PawlError as error:
+        told = f"lock-error> {error!r}"
+    except Exception as error:  # noqa: BLE001 - the test judges it
+        told = f"error> {error!r}"
+    print(f"<{call} {told}", flush=True)
+
+
+async def main():
+    name, arguments = await set_up()
+    samples = dict(zip(("printed", "careless", "limited"), sys.argv[2:], strict=True))
+    while line := await asyncio.to_thread(sys.stdin.readline):
+        call, order = line.split()
+        if order in samples:
+            task = asyncio.create_task(respond(call, call_sample(samples[order], name, arguments)))
+        elif order == "renew":
+            await respond(call, latest.lease.renew_async())
+        else:
+            task.cancel()
+            await respond(call, asyncio.sleep(0))
+
+
+asyncio.run(main())

@@ -1,0 +1,303 @@
+"""Lock.transaction with users' mistakes and set-ups. test/clients adds faults, through sample_caller.py.
+
+transactions.py POSTGRES MYSQL SQLITE [TEST...], with three empty databases, and with the Django guide's
+migration in DJANGO_MIGRATION.
+"""
+
+import asyncio
+import os
+import sys
+import unittest
+from contextlib import suppress
+from unittest import mock
+
+import asyncpg
+import django.conf
+import django.test
+import psycopg
+import psycopg_pool
+import pymysql
+import sqlalchemy
+from django.db import connections, transaction
+from sqlalchemy import text
+from sqlalchemy.event import listen
+from sqlalchemy.exc import InternalError
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.orm import declarative_base, scoped_session, sessionmaker
+
+from pawlock import (
+    DeadlockError,
+    LockLostError,
+    MemoryClient,
+    PawlError,
+    StaleTokenError,
+    current_lease,
+    fence_table,
+)
+
+POSTGRES, MYSQL, SQLITE = sys.argv[1:4]
+URLS = {
+    "postgres": POSTGRES.replace("postgres:", "postgresql+psycopg2:"),
+    "mysql": MYSQL.replace("mysql:", "mysql+pymysql:"),
+    "sqlite": f"sqlite:///{SQLITE}",
+}
+ENGINES = {dialect: sqlalchemy.create_engine(url) for dialect, url in URLS.items()}
+INSERT = "INSERT INTO account VALUES (1)"
+
+
+class Account(declarative_base()):
+    __tablename__ = "account"
+    id = sqlalchemy.Column(sqlalchemy.Integer, primary_key=True)
+
+
+def setUpModule():
+    databases = {}
+    for dialect, backend in {"postgres": "postgresql", "mysql": "mysql", "sqlite": "sqlite3"}.items():
+        execute(dialect, fence_table(dialect))
+        Account.metadata.create_all(ENGINES[dialect])
+        url = ENGINES[dialect].url
+        login = {"NAME": url.database, "USER": url.username, "HOST": url.host, "PORT": url.port}
+        databases[dialect] = {"ENGINE": f"django.db.backends.{backend}", **login}
+    databases["default"] = databases["postgres"].copy()
+    databases["manual"] = databases["postgres"] | {"AUTOCOMMIT": False}
+    pymysql.install_as_MySQLdb()
+    django.conf.settings.configure(DATABASES=databases, TIME_ZONE="UTC")
+    django.setup()
+
+
+def execute(dialect, sql):
+    with ENGINES[dialect].begin() as connection:
+        return connection.exec_driver_sql(sql).rowcount
+
+
+class Checks(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.client = MemoryClient()
+        cls.addClassCleanup(cls.client.close)
+        cls.lock = cls.client.mutex("k", ttl=600, max_hold=600)
+
+    def lose(self, *_):
+        self.client.lose("k")
+
+    def nest(self, *_):
+        self.lock.acquire()
+
+    def outcome(self, db, then=lambda _: None, dialect="postgres", lock=None):
+        """Insert a row. Return the type of the block's error, and how many rows it has committed."""
+        try:
+            with (lock or self.lock).transaction(db) as target:
+                self.insert(target)
+                then(target)
+        except Exception as error:  # noqa: BLE001 - the tests compare it
+            return type(error), self.committed(dialect)
+        return None, self.committed(dialect)
+
+    def insert(self, connection):
+        connection.cursor().execute(INSERT)
+
+    def committed(self, dialect="postgres"):
+        self.assertFalse(self.lock.locked())
+        return execute(dialect, "DELETE FROM account")
+
+
+class SQLAlchemy(Checks):
+    sessions = sessionmaker(ENGINES["postgres"])
+
+    def insert(self, session):
+        session.add(Account(id=1))
+
+    def test_the_result_matches_the_commit(self):
+        def at(event, hook):
+            return lambda session: listen(session, event, hook)
+
+        def roll_back(session):
+            session.flush()
+            session.execute(text("ROLLBACK"))
+
+        def fail_in_a_savepoint(session):
+            with suppress(sqlalchemy.exc.IntegrityError), session.begin_nested():
+                session.execute(text(INSERT))
+
+        for name, then, want in [
+            ("plain", lambda _: None, (None, 1)),
+            ("an exception", lambda _: 1 / 0, (ZeroDivisionError, 0)),
+            ("a savepoint", fail_in_a_savepoint, (None, 1)),
+            ("a loss in the flush", at("after_flush", self.lose), (LockLostError, 0)),
+            ("a loss in the commit", at("before_commit", self.lose), (None, 1)),
+            ("a nested lock", self.nest, (DeadlockError, 0)),
+            ("a rollback", roll_back, (RuntimeError, 0)),
+            ("a commit and a loss", lambda session: (session.commit(), self.lose()), (RuntimeError, 1)),
+            ("a hook's lock error", at("before_commit", self.nest), (RuntimeError, 0)),
+            ("a hook's rollback", at("before_commit", roll_back), (RuntimeError, 0)),
+        ]:
+            for dialect, engine in ENGINES.items():
+                with self.subTest(name, dialect=dialect):
+                    self.assertEqual(self.outcome(sessionmaker(engine), then, dialect), want)
+
+    def test_a_hook_that_catches_an_error(self):
+        def careless(session):
+            with suppress(sqlalchemy.exc.IntegrityError):
+                session.execute(text(INSERT))
+
+        listen(sessions := sessionmaker(ENGINES["postgres"]), "before_commit", careless)
+        self.assertEqual(self.outcome(sessions), (InternalError, 0))
+
+    def test_no_work_starts_after_a_loss(self):
+        listen(sessions := sessionmaker(ENGINES["postgres"]), "after_begin", self.lose)
+        self.assertEqual(self.outcome(sessions, work := mock.Mock()), (LockLostError, 0))
+        work.assert_not_called()
+
+    def test_a_multi_fences_each_key(self):
+        both = self.client.multi(self.lock, self.client.mutex("z"))
+        self.assertEqual(self.outcome(self.sessions, lock=both), (None, 1))
+        execute("postgres", "UPDATE pawl_fence SET exclusive = 2 * exclusive WHERE resource = 'z'")
+        self.assertEqual(self.outcome(self.sessions, lock=both), (StaleTokenError, 0))
+
+    def test_max_hold_only_tightens_the_timeouts(self):
+        options = "-c lock_timeout=1h -c tcp_user_timeout=90s"
+        engine = sqlalchemy.create_engine(URLS["postgres"], connect_args={"options": options})
+        names = "idle_in_transaction_session_timeout", "lock_timeout", "tcp_user_timeout"
+        unchanged = ["0", "1h", "90000"]
+        for max_hold, want in [(600, ["10min", "10min", "90000"]), (None, unchanged), (1e7, unchanged)]:
+            with self.client.mutex("k", max_hold=max_hold).transaction(engine) as db:
+                self.assertEqual([db.exec_driver_sql(f"SHOW {name}").scalar() for name in names], want)
+
+    def test_only_a_test_may_have_an_outer_transaction(self):
+        with ENGINES["postgres"].begin() as outer:
+            self.assertEqual(self.outcome(sessionmaker(outer)), (RuntimeError, 0))
+            if not sqlalchemy.__version__.startswith("1."):
+                with self.lock.transaction(sessionmaker(outer, join_transaction_mode="create_savepoint")):
+                    self.assertEqual(outer.exec_driver_sql("SHOW lock_timeout").scalar(), "0")
+
+    def test_a_second_engine_is_rejected_even_if_the_work_continues(self):
+        def read(session):
+            with self.assertRaisesRegex(RuntimeError, "second engine"), session.no_autoflush:
+                session.get(Account, 2)
+
+        sessions = sessionmaker(ENGINES["postgres"], binds={Account: ENGINES["sqlite"]})
+        self.assertEqual(self.outcome(sessions, read, "sqlite"), (RuntimeError, 0))
+
+    def test_current_lease(self):
+        def rows():
+            with self.client.multi(self.lock, self.client.mutex("y")).transaction(self.sessions):
+                yield current_lease("k").key, current_lease("y").key
+
+        @self.client.mutex("reader")
+        def finish(begun):
+            list(begun)
+            return current_lease().key
+
+        begun = rows()
+        self.assertEqual(next(begun), ("k", "y"))
+        self.assertEqual(finish(begun), "reader")
+        self.assertRaises(PawlError, current_lease)
+
+    def test_rejections(self):
+        self.assertEqual(self.outcome(self.sessions, lock=self.client.semaphore("k", 2)), (TypeError, 0))
+        autocommit = ENGINES["postgres"].execution_options(isolation_level="AUTOCOMMIT")
+        self.assertEqual(self.outcome(sessionmaker(autocommit)), (PawlError, 0))
+        with mock.patch.object(ENGINES["postgres"].dialect, "name", "oracle"):
+            self.assertEqual(self.outcome(self.sessions), (TypeError, 0))
+        for db in (self.sessions(), scoped_session(self.sessions), self.sessions.begin, mock.Mock(), None):
+            self.assertRaisesRegex(TypeError, "use lease.fence", self.lock.transaction, db)
+        block = self.lock.transaction(self.sessions)
+        self.assertRaisesRegex(TypeError, "not a decorator", block, print)
+        self.assertRaisesRegex(TypeError, "not async", asyncio.run, block.__aenter__())
+        with block:
+            self.assertRaisesRegex(RuntimeError, "already used", block.__enter__)
+
+
+class Django(Checks):
+    def test_the_result_matches_the_commit(self):
+        def mark_for_rollback(db):
+            transaction.set_rollback(True, db.alias)
+
+        for name, then, want in [
+            ("plain", lambda _: None, (None, 1)),
+            ("a loss", self.lose, (LockLostError, 0)),
+            ("a loss after the commit", lambda db: db.on_commit(self.lose), (None, 1)),
+            ("a hook's lock error", lambda db: db.on_commit(self.nest), (RuntimeError, 1)),
+            ("a rollback", lambda db: db.cursor().execute("ROLLBACK"), (RuntimeError, 0)),
+            ("set_rollback", mark_for_rollback, (transaction.TransactionManagementError, 0)),
+        ]:
+            for dialect in URLS:
+                with self.subTest(name, dialect=dialect):
+                    self.assertEqual(self.outcome(connections[dialect], then, dialect), want)
+
+    def test_rejections(self):
+        self.assertEqual(self.outcome(connections["manual"]), (RuntimeError, 0))
+        with transaction.atomic(), self.assertRaisesRegex(RuntimeError, "'k'.*non_atomic_requests"):
+            self.lock.transaction(django.db.connection).__enter__()
+
+    def test_a_test_case_rolls_back_and_gets_no_timeouts(self):
+        lock = self.lock
+
+        class Test(django.test.TestCase):
+            def runTest(self):
+                with lock.transaction(django.db.connection) as db, db.cursor() as cursor:
+                    cursor.execute(INSERT)
+                    cursor.execute("SHOW lock_timeout")
+                    self.assertEqual(cursor.fetchone(), ("0",))
+
+        result = unittest.TestResult()
+        Test.setUpClass()
+        Test()(result)
+        Test.tearDownClass()
+        Test.doClassCleanups()
+        self.assertEqual((result.testsRun, result.errors, result.failures, self.committed()), (1, [], [], 0))
+
+    def test_the_migration_of_the_guide(self):
+        for dialect in URLS:
+            execute(dialect, "DROP TABLE pawl_fence")
+            with mock.patch("django.db.connection", connections[dialect]):
+                exec(os.environ["DJANGO_MIGRATION"], names := {})  # noqa: S102 - it is the manual's
+            with connections[dialect].schema_editor() as editor:
+                names["Migration"]("fence", "shop").apply(names["migrations"].state.ProjectState(), editor)
+            self.assertEqual(self.outcome(connections[dialect], dialect=dialect), (None, 1))
+
+
+class Psycopg(Checks):
+    def test_the_options_of_a_pool_do_not_matter(self):
+        def roll_back(_):
+            raise psycopg.Rollback
+
+        for options in ({}, {"autocommit": True, "row_factory": psycopg.rows.dict_row}):
+            with psycopg_pool.ConnectionPool(POSTGRES, min_size=1, open=False, kwargs=options) as pool:
+                self.assertEqual(self.outcome(pool), (None, 1))
+                self.assertEqual(self.outcome(pool, roll_back), (psycopg.Rollback, 0))
+
+
+class Tasks(Checks, unittest.IsolatedAsyncioTestCase):
+    async def test_a_loss_cancels_the_block_but_not_the_commit(self):
+        for dialect, driver in {"postgres": "postgresql+asyncpg", "sqlite": "sqlite+aiosqlite"}.items():
+            engine = create_async_engine(ENGINES[dialect].url.set(drivername=driver))
+            self.addAsyncCleanup(engine.dispose)
+            self.assertRaisesRegex(TypeError, "async with", self.lock.transaction(engine).__enter__)
+            with self.assertRaises(LockLostError):
+                async with self.lock.transaction(engine) as db:
+                    await db.exec_driver_sql(INSERT)
+                    self.lose()
+                    await asyncio.Future()
+            self.assertEqual(self.committed(dialect), 0)
+            async with self.lock.transaction(sessionmaker(engine, class_=AsyncSession)) as session:
+                session.add(Account(id=1))
+                listen(session.sync_session, "before_commit", self.lose)
+            self.assertEqual(self.committed(dialect), 1)
+
+    async def test_a_rollback_in_the_block_is_an_error(self):
+        async with asyncpg.create_pool(POSTGRES, min_size=1) as pool:
+            with self.assertRaisesRegex(RuntimeError, "ended inside the block"):
+                async with self.lock.transaction(pool) as db:
+                    await db.execute("ROLLBACK")
+
+    async def test_a_mocked_lease_still_reports_its_loss(self):
+        lease = mock.Mock(**{"_release_operation.return_value": None})
+        with mock.patch.object(self.lock, "acquire_async", return_value=lease):
+            with self.assertRaises(LockLostError):
+                async with self.lock:
+                    lease.check.side_effect = LockLostError
+            lease.release.assert_called_once()
+
+
+unittest.main(argv=[sys.argv[0], *sys.argv[4:]])
