@@ -17,20 +17,23 @@ func ExampleHeld() {
 			return err
 		}
 		defer client.Close()
-		return client.Mutex("invoice/42").Do(ctx, func(ctx context.Context, lease *pawl.Lease) error {
-			tx, err := db.BeginTx(ctx, nil)
-			if err != nil {
-				return err
-			}
-			defer tx.Rollback()
-			if err := sqlstore.Held(ctx, tx, sqlstore.PostgreSQL, lease); err != nil {
-				return err // the lock was lost: nothing is written
-			}
-			if _, err := tx.ExecContext(ctx, "UPDATE invoice SET paid = true WHERE id = 42"); err != nil {
-				return err
-			}
-			return tx.Commit()
-		})
+		lease, err := client.Mutex("invoice/42").Acquire(ctx)
+		if err != nil {
+			return err
+		}
+		defer lease.Release(ctx) // ignore its error: after Held, a commit is valid even if the lock was lost
+		tx, err := db.BeginTx(ctx, nil)
+		if err != nil {
+			return err
+		}
+		defer tx.Rollback()
+		if err := sqlstore.Held(ctx, tx, sqlstore.PostgreSQL, lease); err != nil {
+			return err // the lock was lost: nothing is written
+		}
+		if _, err := tx.ExecContext(ctx, "UPDATE invoice SET paid = true WHERE id = 42"); err != nil {
+			return err
+		}
+		return tx.Commit()
 	}
 	_ = pay
 }

@@ -4,7 +4,7 @@ import asyncio
 import logging
 import os
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from typing import Annotated
 
 import pawlock
@@ -19,19 +19,14 @@ from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_asyn
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 REDIS_URL = os.environ.get("REDIS_URL", "redis://localhost:6379")
+# Keep the wait well below the callers' deadline, or an overloaded key serves few of them in time.
 WAIT_SECONDS = float(os.environ.get("WAIT_SECONDS", "20"))
 TTL_SECONDS = float(os.environ.get("TTL_SECONDS", "30"))
 REPORT_SECONDS = int(os.environ.get("REPORT_SECONDS", "10"))
 
-# Without these timeouts, a worker that freezes in its transaction blocks the next holder's fence.
-SET_TIMEOUTS = text(f"""SELECT set_config(name, '{TTL_SECONDS * 1000 / 2:.0f}ms', true)
-    FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout',
-        'tcp_user_timeout', 'lock_timeout']) name
-    WHERE current_setting(name, true) IS NOT NULL""")
-
 # One client per process. It is never closed, because your tests may run lifespan repeatedly.
 locks = pawlock.Client(REDIS_URL, observer=PrometheusObserver())
-# READ COMMITTED suffices, because the fence serializes the transactions of one key.
+# READ COMMITTED suffices here, because one key covers all rows that a transaction reads and writes.
 engine = create_async_engine(
     make_url(os.environ["DATABASE_URL"]).set(drivername="postgresql+asyncpg"),
     isolation_level="READ COMMITTED",
@@ -94,27 +89,10 @@ async def increment(id: CounterId) -> dict[str, int]:
     return {"value": counter.value}
 
 
-@asynccontextmanager
-async def fenced(key: str) -> AsyncIterator[AsyncSession]:
-    # Lock, begin, fence, read, write, commit, release. The session is new, so it has no cached objects.
-    lock = locks.mutex(key, wait=WAIT_SECONDS, ttl=TTL_SECONDS, max_hold=2 * TTL_SECONDS)
-    committed = False
-    try:
-        async with lock as lease, sessions() as session:
-            await session.execute(SET_TIMEOUTS)
-            await lease.fence_async(session, "postgres")
-            yield session
-            await session.flush()
-            # A lost lock cancels this block. An interrupted commit can still succeed, so wait for its result.
-            commit = asyncio.create_task(session.commit())
-            try:
-                await asyncio.shield(commit)
-            finally:
-                await commit
-                committed = True
-    except pawlock.LockLostError:
-        if not committed:  # a fenced commit is valid even if the lock was lost
-            raise
+def fenced(key: str) -> AbstractAsyncContextManager[AsyncSession]:
+    # max_hold limits hung work, and PostgreSQL ends the transaction of a worker that is frozen for that long.
+    lock = locks.mutex(key, wait=WAIT_SECONDS, ttl=TTL_SECONDS, max_hold=TTL_SECONDS)
+    return lock.transaction(sessions)
 
 
 @app.exception_handler(pawlock.PawlError)

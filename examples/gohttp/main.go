@@ -29,12 +29,14 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
+// Keep the wait well below the callers' deadline, or an overloaded key serves few of them in time.
 var wait, ttl, reportInterval = seconds("WAIT_SECONDS", "20"), seconds("TTL_SECONDS", "30"), seconds("REPORT_SECONDS", "10")
 
 // Without these timeouts, a process that freezes in its transaction blocks the next holder's fence.
-var setTimeouts = fmt.Sprintf(`SELECT set_config(name, '%dms', true)
-	FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout', 'tcp_user_timeout', 'lock_timeout']) name
-	WHERE current_setting(name, true) IS NOT NULL`, ttl.Milliseconds()/2)
+var setTimeouts = fmt.Sprintf(`SELECT set_config(name, '%[1]dms', true)
+	FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout', 'tcp_user_timeout', 'lock_timeout']) name,
+		current_setting(name, true) setting
+	WHERE (CASE WHEN setting ~ '[a-z]' THEN setting ELSE setting || 'ms' END)::interval NOT BETWEEN '1ms' AND '%[1]dms'`, ttl.Milliseconds()/2)
 
 type service struct {
 	locks *pawl.Client
@@ -106,7 +108,8 @@ func (s service) increment(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// fenced keeps the order: lock, begin, fence, read, write, commit, release. It returns nil if the commit succeeded.
+// fenced keeps the order: lock, begin, fence, read, write, commit, release. It returns nil if the commit succeeded,
+// and a lock error only if nothing was committed.
 func (s service) fenced(ctx context.Context, key string, work func(context.Context, pgx.Tx) error) (err error) {
 	lock := s.locks.With(pawl.Options{Wait: wait, MaxHold: 2 * ttl}).Mutex(key) // MaxHold limits hung work
 	acquire := lock.Acquire
@@ -117,15 +120,16 @@ func (s service) fenced(ctx context.Context, key string, work func(context.Conte
 	if err != nil {
 		return err
 	}
+	committing := false
 	defer func() {
 		releaseErr := lease.Release(ctx)
-		if err != nil { // a fenced commit is valid even if the lock was lost
+		if !committing { // a fenced commit is valid even if the lock was lost
 			err = errors.Join(err, releaseErr)
 		}
 	}()
 
 	ctx = lease.Context(context.WithoutCancel(ctx)) // cancelled if the lock is lost, but not if the caller hangs up
-	// READ COMMITTED suffices, because the fence serializes the transactions of one key.
+	// READ COMMITTED suffices here, because one key covers all rows that a transaction reads and writes.
 	tx, err := s.db.BeginTx(ctx, pgx.TxOptions{BeginQuery: "BEGIN ISOLATION LEVEL READ COMMITTED; " + setTimeouts})
 	if err != nil {
 		return err
@@ -134,9 +138,10 @@ func (s service) fenced(ctx context.Context, key string, work func(context.Conte
 	if err := fencesql.CheckPgx(ctx, tx, key, lease.Token()); err != nil {
 		return err
 	}
-	if err := work(ctx, tx); err != nil {
+	if err := cmp.Or(work(ctx, tx), lease.Check(0)); err != nil {
 		return err
 	}
+	committing = true
 	return tx.Commit(context.WithoutCancel(ctx)) // an interrupted commit can still succeed, so wait for its result
 }
 

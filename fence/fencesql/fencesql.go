@@ -12,6 +12,9 @@
 // If you already have a transaction, call [Check] in it, or [CheckPgx] with native pgx. The
 // highest tokens are stored in the pawl_fence table, which [Migration] creates in the same
 // database, so tokens and data are committed atomically.
+//
+// [pawl.Lock.Do] reports a lost lock even after a commit. For a transaction whose lock errors
+// mean that nothing was committed, copy the sample in docs/guides/fencing.md.
 package fencesql
 
 import (

@@ -169,7 +169,8 @@ def add_dot(number, dots):
 
 // A caller that finds its invoice locked writes nothing. The trigger counts the others.
 const pythonBillingCallers = `
-import contextlib, sqlite3, pawlock
+import contextlib, sqlite3, pawlock, sqlalchemy
+engine = sqlalchemy.create_engine("sqlite:///billing.db", connect_args={"timeout": 600}, pool_timeout=600)
 locks = pawlock.Client(%q)
 connect = lambda: contextlib.closing(sqlite3.connect("billing.db", timeout=600))
 with connect() as db:
@@ -179,8 +180,8 @@ with connect() as db:
         db.executemany("INSERT INTO invoice VALUES (?, 0)", [[number] for number in set(NUMBERS)])
 
 def caller(number):
-    with connect() as db, contextlib.suppress(pawlock.LockHeldError):
-        pay(locks, db, number)
+    with contextlib.suppress(pawlock.LockHeldError):
+        pay(locks, engine, number)
         return number
 
 paid = sorted(number for number in in_threads(caller) if number is not None)
@@ -193,8 +194,8 @@ func TestConcurrentCallersOfThePythonStartPage(t *testing.T) {
 	t.Parallel()
 	const page = "start/python.md"
 	store := startOnRedis(t)
-	run := func(t *testing.T, keys int, code string) string {
-		cmd := python(t, "python-oldest", "-c", pythonCallers+code, strconv.Itoa(keys))
+	run := func(t *testing.T, keys int, which, code string) string {
+		cmd := python(t, which, "-c", pythonCallers+code, strconv.Itoa(keys))
 		cmd.Dir = t.TempDir()
 		output(t, cmd)
 		return cmd.Dir
@@ -207,13 +208,14 @@ func TestConcurrentCallersOfThePythonStartPage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			onOneKeyAndOnMany(t, func(t *testing.T, keys int) {
-				wantAllWrites(t, run(t, keys, change(t, code, documented, store)), keys)
+				wantAllWrites(t, run(t, keys, "python-oldest", change(t, code, documented, store)), keys)
 			})
 		})
 	}
 	t.Run("fence", func(t *testing.T) {
 		onOneKeyAndOnMany(t, func(t *testing.T, keys int) {
-			run(t, keys, blocks(t, page, "python", "# billing.py")[0]+fmt.Sprintf(pythonBillingCallers, store))
+			billing := change(t, blocks(t, page, "python", "# billing.py")[0], "max_hold=30", "max_hold=600")
+			run(t, keys, "python-orms", billing+fmt.Sprintf(pythonBillingCallers, store))
 		})
 	})
 }
@@ -229,7 +231,7 @@ locks = pawlock.Client(sys.argv[2])
 engine = sqlalchemy.create_engine(sys.argv[3].replace("postgres:", "postgresql+psycopg2:").replace("mysql:", "mysql+pymysql:"), pool_timeout=600)
 
 def caller(number):
-    with Session(engine) as earlier:
+    with sessionmaker(engine)() as earlier:
         loaded = earlier.get(Account, number)
     deposit(locks, engine, number)
     return loaded
@@ -257,9 +259,9 @@ await Promise.all([locks.close(), db.destroy()]);
 func TestConcurrentCallersOfTheORMRecipes(t *testing.T) {
 	t.Parallel()
 	const page = "guides/fencing.md"
-	sqlalchemy := change(t, blocks(t, page, "python", "from sqlalchemy")[0], "wait=20", "wait=600")
-	asyncSQLAlchemy := change(t, sqlalchemy, "orm import Session", "ext.asyncio import AsyncSession as Session", "def ", "async def ",
-		"with ", "async with ", "lease.fence(", "await lease.fence_async(", "session.get", "await session.get")
+	sqlalchemy := change(t, blocks(t, page, "python", "from sqlalchemy")[0], "wait=20, max_hold=30", "wait=600, max_hold=600")
+	asyncSQLAlchemy := change(t, sqlalchemy, "orm import sessionmaker", "ext.asyncio import async_sessionmaker as sessionmaker", "def ", "async def ",
+		"with ", "async with ", "session.get", "await session.get")
 	typeORM := change(t, blocks(t, page, "js", "function deposit")[0], "20_000", "600_000")
 	inPython := func(t *testing.T, sample string) *exec.Cmd {
 		return python(t, "python-orms", "-c", pythonCallers+sample+sqlalchemyCallers)
@@ -282,7 +284,7 @@ func TestConcurrentCallersOfTheORMRecipes(t *testing.T) {
 			onOneKeyAndOnMany(t, func(t *testing.T, keys int) {
 				db, source := emptyDatabase(t, tt.dialect, "UTF8")
 				createAccounts(t, db, tt.dialect, keys)
-				cmd := tt.command(t, change(t, tt.sample, `"postgres"`, strconv.Quote(string(tt.dialect))))
+				cmd := tt.command(t, strings.ReplaceAll(tt.sample, `"postgres"`, strconv.Quote(string(tt.dialect))))
 				cmd.Args = append(cmd.Args, strconv.Itoa(keys), "mem://", source)
 				if out := output(t, cmd); out != "" {
 					t.Errorf("got %q, want no warning", out)

@@ -40,8 +40,9 @@ var faultCases = []struct {
 	want         error
 }{
 	{"hang-ups", hangUpDuringTheCommit, "gohttp", []string{goFence, "error(nil)", goContext, "", goCommit, "tx.Commit(ctx)"}, errLostUpdate},
-	{"restart", restartRedis, "gohttp", []string{"if err != nil { // a fenced", "{ //"}, errResponse},
+	{"restart", restartRedis, "gohttp", []string{"if !committing {", "if !committing || err == nil {"}, errResponse},
 	{"slow commit", loseTheLockDuringTheCommit, "gohttp", []string{goCommit, "tx.Commit(ctx)"}, errResponse},
+	{name: "failed commit", run: failTheCommitAfterALoss},
 	{"freeze", freezeBetweenStatements, "gohttp", []string{"'idle_in_transaction_session_timeout', 'transaction_timeout', ", ""}, errBlocked},
 	{"metrics", scrapeAllWorkers, "fastapi", []string{`"PROMETHEUS_MULTIPROC_DIR" in os.environ`, "False"}, errMetrics},
 }
@@ -114,6 +115,18 @@ func restartDuringTheCommit(r *faultRun, beforeResuming func()) error {
 		return fmt.Errorf("%w: got %q for a committed write", errResponse, got)
 	}
 	return r.checkCommits(1 + countOK(others))
+}
+
+// A service can't know whether a commit on a broken connection has succeeded, so it must not blame the lock.
+func failTheCommitAfterALoss(r *faultRun) error {
+	holder, resume := r.pauseHolder(r.t.Context(), atCommit)
+	defer resume()
+	r.redis.Do("DEL", "lock:counter/1")
+	r.number("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'")
+	if got := <-holder; !strings.HasPrefix(got, "500") {
+		return fmt.Errorf("%w: got %q for an unknown outcome, want 500", errResponse, got)
+	}
+	return nil
 }
 
 func freezeBetweenStatements(r *faultRun) error {

@@ -63,7 +63,8 @@ async def decorated(id: int, session: Annotated[AsyncSession, Depends(committing
 @app.post("/counters/{id}/unlocked")
 `+change(t, e.excerpt(t, "async def increment", "\n\n\n"), begin, "sessions.begin()", "def increment", "def unlocked")+`
 @app.post("/counters/{id}/unfenced")
-`+change(t, e.excerpt(t, "async def increment", "@app.exception_handler"), `await lease.fence_async(session, "postgres")`, "",
+`+change(t, e.excerpt(t, "async def increment", "@app.exception_handler"), "def fenced", "@asynccontextmanager\nasync def fenced",
+			"return lock.transaction(sessions)", "async with lock, sessions.begin() as session:\n        yield session",
 			"fenced(", "locked(", "def increment", "def unfenced")+"\n"+last,
 		"REPORT_SECONDS / 2", "REPORT_SECONDS",
 	), "add", "decorated")

@@ -70,7 +70,7 @@ func TestTheGuideForDjango(t *testing.T) {
 	cmd.Dir, cmd.Env = t.TempDir(), append(cmd.Env, "DJANGO_SETTINGS_MODULE=settings")
 	for _, code := range []string{
 		fmt.Sprintf(djangoSettings, u.Port(), u.Path[1:]), djangoURLs, djangoApplication, djangoModels, djangoMigration,
-		"# shop/__init__.py", "# shop/migrations/__init__.py", change(t, guide[0], documented, startOnRedis(t)), guide[1],
+		"# shop/__init__.py", "# shop/migrations/__init__.py", change(t, guide[0], documented, startOnRedis(t), "wait=5, max_hold=20", "wait=600, max_hold=600"), guide[1],
 	} {
 		save(t, cmd.Dir, code)
 	}

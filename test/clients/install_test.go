@@ -83,7 +83,7 @@ func TestTheFirstPages(t *testing.T) {
 			page, home := "start/"+page+".md", t.TempDir()
 			cmd := exec.Command("bash", "-exc", `mkdir ../pawl; ln -s "$0" ../pawl/dist; `+tt.before+"\n"+blocks(t, page, "sh", tt.install)[0]+tt.after, built)
 			cmd.Dir = filepath.Join(home, "app")
-			cmd.Env = []string{"PATH=" + tools, "HOME=" + home, "PYTHON=" + testserver.Conda(t, "python", "python"),
+			cmd.Env = []string{"PATH=" + tools, "HOME=" + home, "PYTHON=" + testserver.Conda(t, "python-orms", "python"),
 				"PIP_NO_INDEX=1", "npm_config_offline=true", "npm_config_audit=false", "npm_config_update_notifier=false"}
 			first := blocks(t, page, tt.lang, "import")[0]
 			if tt.lang == "js" { // This install is for a URL.

@@ -1,6 +1,7 @@
 package stores_test
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -182,34 +183,49 @@ func replace(ctx context.Context, client *pawl.Client, cache *replaced, data str
 func paySQL(ctx context.Context, client *pawl.Client, db *sql.DB) error {
 	guard := fencesql.New(db, fencesql.PostgreSQL)
 
-	err := client.Mutex("invoice/42").Do(ctx, func(ctx context.Context, lease *pawl.Lease) error {
-		return fence.Do(ctx, guard, "invoice/42", func(ctx context.Context) error {
-			tx, _ := fencesql.TxFromContext(ctx)
-			_, err := tx.ExecContext(ctx, "UPDATE invoice SET paid = true WHERE id = 42")
-			return err
-		})
+	lease, err := client.With(pawl.Options{Wait: 5 * time.Second}).Mutex("invoice/42").Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer lease.Release(ctx) // ignore its error: a fenced commit is valid even if the lock was lost
+
+	// Only this timeout can interrupt the commit.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second)
+	defer cancel()
+	return guard.Do(ctx, "invoice/42", lease.Token(), func(ctx context.Context) error {
+		ctx = lease.Context(ctx) // a lost lock cancels the work
+		tx, _ := fencesql.TxFromContext(ctx)
+		_, err := tx.ExecContext(ctx, "UPDATE invoice SET paid = true WHERE id = 42")
+		return cmp.Or(lease.Check(0), err)
 	})
-	return err
 }
 
 func transfer(ctx context.Context, client *pawl.Client, db *sql.DB) error {
-	err := client.Multi(client.Mutex("account/1"), client.Mutex("account/2")).Do(ctx, func(ctx context.Context, leases pawl.MultiLease) error {
-		tx, err := db.BeginTx(ctx, nil)
-		if err != nil {
-			return err
+	locks := client.With(pawl.Options{Wait: 5 * time.Second})
+	leases, err := locks.Multi(locks.Mutex("account/1"), locks.Mutex("account/2")).Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer leases.Release(ctx)
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second)
+	defer cancel()
+	tx, err := db.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback()
+	ctx = leases.Context(ctx) // a lost lock cancels the work, but not the commit
+	for _, lease := range leases {
+		if err := fencesql.Check(ctx, tx, fencesql.PostgreSQL, lease.Key(), lease.Token()); err != nil {
+			return cmp.Or(leases.Check(0), err)
 		}
-		defer tx.Rollback()
-		for _, lease := range leases {
-			if err := fencesql.Check(ctx, tx, fencesql.PostgreSQL, lease.Key(), lease.Token()); err != nil {
-				return err
-			}
-		}
-		if _, err := tx.ExecContext(ctx, "UPDATE account SET balance = balance + CASE id WHEN 1 THEN -10 ELSE 10 END WHERE id IN (1, 2)"); err != nil {
-			return err
-		}
-		return tx.Commit()
-	})
-	return err
+	}
+	_, err = tx.ExecContext(ctx, "UPDATE account SET balance = balance + CASE id WHEN 1 THEN -10 ELSE 10 END WHERE id IN (1, 2)")
+	if err := cmp.Or(leases.Check(0), err); err != nil {
+		return err
+	}
+	return tx.Commit()
 }
 
 func payRedis(ctx context.Context, client *pawl.Client, rdb *redisclient.Client) error {

@@ -16,14 +16,16 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// documented returns the SQL block of docs/guides/fencing.md that begins with begin.
+// documented returns the SQL block of the fencing guides that begins with begin.
 func documented(t *testing.T, begin string) string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/guides/fencing.md")
 	must(t, err)
-	_, rest, found := strings.Cut(string(page), "```sql\n"+begin)
+	sqlPage, err := os.ReadFile("../../docs/guides/fencing-sql.md")
+	must(t, err)
+	_, rest, found := strings.Cut(string(page)+string(sqlPage), "```sql\n"+begin)
 	if !found {
-		t.Fatalf("fencing.md has no SQL that begins with %q", begin)
+		t.Fatalf("the fencing guides have no SQL that begins with %q", begin)
 	}
 	rest, _, _ = strings.Cut(rest, "\n```")
 	return begin + rest
@@ -40,7 +42,7 @@ func TestTheStatementsOfTheDocument(t *testing.T) {
 	}{
 		"PostgreSQL behind PgBouncer": {
 			fencesql.PostgreSQL, behindPgBouncer,
-			"-- PostgreSQL", strings.Replace(documented(t, "SELECT set_config"), "15s", "5s", 1),
+			"-- PostgreSQL", strings.ReplaceAll(documented(t, "SELECT set_config"), "15s", "5s"),
 		},
 		"MariaDB": {
 			fencesql.MySQL, func(t *testing.T) *sql.DB { return openMySQL(t, testserver.StartMariaDB(t)) },

@@ -61,6 +61,7 @@ func mutants() []mutant {
 		hintMutants(),
 		doctorMutants(),
 		packageFenceMutants(),
+		pythonTransactionMutants(),
 		transactionMutants(),
 		jobMutants(),
 		deadlineMutants(),

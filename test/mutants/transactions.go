@@ -18,9 +18,9 @@ func transactionMutants() []mutant {
 
 		in("examples/gohttp/main.go", "the Go service ignores a loss", "lease.Context(context.WithoutCancel(ctx))", "context.WithoutCancel(ctx)",
 			suite{"test/clients", "TestTheGoExample/cancellation"}),
-		in("examples/fastapi/app.py", "the FastAPI service interrupts its commit", "asyncio.shield(commit)", "commit",
-			suite{"test/clients", "TestTheFastAPIExample/faults"}),
-		in("examples/nestjs/src/main.ts", "the NestJS service denies its commit", "committed = { result };", "",
+		in("examples/gohttp/main.go", "the Go service blames the lock for a failed commit", "if !committing {", "if !committing || err != nil {",
+			suite{"test/clients", "TestTheGoExample/faults"}),
+		in("examples/nestjs/src/main.ts", "the NestJS service denies its commit", "committing = true;", "",
 			suite{"test/clients", "TestTheNestJSExample/faults"}),
 	}
 }

@@ -26,7 +26,7 @@ func TestTheCodeInTheDocumentsIsTested(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, doc := range append(adapters, filepath.Join(repo, "docs/guides/fencing.md"), filepath.Join(repo, "docs/guides/metrics.md"), filepath.Join(repo, "docs/guides/recipes.md")) {
+	for _, doc := range append(adapters, filepath.Join(repo, "docs/guides/fencing.md"), filepath.Join(repo, "docs/guides/fencing-sql.md"), filepath.Join(repo, "docs/guides/metrics.md"), filepath.Join(repo, "docs/guides/recipes.md")) {
 		text := read(t, "", doc)
 		if filepath.Ext(doc) == ".go" {
 			text = commented(text)

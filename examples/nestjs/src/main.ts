@@ -12,14 +12,16 @@ import { Column, DataSource, Entity, PrimaryColumn, PrimaryGeneratedColumn } fro
 import type { EntityManager } from "typeorm";
 
 const REDIS_URL = process.env.REDIS_URL ?? "redis://localhost:6379";
+// Keep the wait well below the callers' deadline, or an overloaded key serves few of them in time.
 const WAIT_MS = Number(process.env.WAIT_SECONDS ?? 20) * 1000;
 const TTL_MS = Number(process.env.TTL_SECONDS ?? 30) * 1000;
 const REPORT_SECONDS = Number(process.env.REPORT_SECONDS ?? 10);
 
 // Without these timeouts, a worker that freezes in its transaction blocks the next holder's fence.
 const SET_TIMEOUTS = `SELECT set_config(name, '${Math.round(TTL_MS / 2)}ms', true)
-  FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout', 'tcp_user_timeout', 'lock_timeout']) name
-  WHERE current_setting(name, true) IS NOT NULL`;
+  FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout', 'tcp_user_timeout', 'lock_timeout']) name,
+    current_setting(name, true) setting
+  WHERE (CASE WHEN setting ~ '[a-z]' THEN setting ELSE setting || 'ms' END)::interval NOT BETWEEN '1ms' AND '${Math.round(TTL_MS / 2)}ms'`;
 
 @Entity()
 class Counter {
@@ -50,19 +52,24 @@ class AppController {
   }
 
   // Lock, begin, fence, read, write, commit, release. work must use only the transaction's manager.
+  // Success means committed, and a PawlError means not committed.
   private fenced<T>(key: string, work: (manager: EntityManager) => Promise<T>): Promise<T> {
-    let committed: { result: T } | undefined;
-    return this.locks.mutex(key, { waitMs: WAIT_MS, ttlMs: TTL_MS, maxHoldMs: 2 * TTL_MS }).run(async (lease) => {
-      // READ COMMITTED suffices, because the fence serializes the transactions of one key.
-      const result = await this.db.transaction("READ COMMITTED", async (manager) => {
+    let outcome: Promise<T>;
+    let committing = false;
+    return this.locks.mutex(key, { waitMs: WAIT_MS, ttlMs: TTL_MS, maxHoldMs: 2 * TTL_MS }).run((lease) => {
+      // READ COMMITTED suffices here, because one key covers all rows that a transaction reads and writes.
+      outcome = this.db.transaction("READ COMMITTED", async (manager) => {
         await manager.query(SET_TIMEOUTS);
         await lease.fence(manager, "postgres");
-        return work(manager);
+        const value = await work(manager);
+        await manager.query("SELECT 1"); // fails after a caught SQL error, whereas COMMIT would silently roll back
+        lease.check();
+        committing = true;
+        return value;
       });
-      committed = { result };
-      return result;
+      return outcome;
     }).catch((error: unknown) => {
-      if (committed) return committed.result; // a fenced commit is valid even if the lock was lost
+      if (committing) return outcome; // a fenced commit is valid even if the lock was lost
       throw error;
     });
   }

@@ -1,0 +1,218 @@
+package clients
+
+import (
+	"database/sql"
+	"fmt"
+	"net/url"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	library "github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/fence/fencesql"
+	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
+)
+
+// An outcome is what a sample has told its caller, and how often the database has committed.
+type outcome struct {
+	told    string
+	commits int
+}
+
+// transactionFaults must hold for every sample. No row allows a success without a commit, or a lock
+// error with one.
+var transactionFaults = []struct {
+	name         string
+	run          func(*sampleRun) (told string)
+	want         []outcome
+	needsHangUps bool
+}{
+	{name: "no fault", run: func(r *sampleRun) string { return r.ask("printed") }, want: []outcome{{"success", 1}}},
+	{name: "a caught SQL error", run: func(r *sampleRun) string { return r.ask("careless") }, want: []outcome{{"error", 0}}},
+	{name: "a loss before the commit", run: strike(atWrite, eraseLocks, noticeLoss), want: []outcome{{"lock-error", 0}}},
+	{name: "a loss during the commit", run: strike(atCommit, eraseLocks, noticeLoss), want: []outcome{{"success", 1}}},
+	{name: "a loss that the release finds", run: strike(atCommit, eraseLocks), want: []outcome{{"success", 1}}},
+	{name: "a hang-up before the commit", run: strike(atWrite, hangUp), needsHangUps: true, want: []outcome{{"success", 1}, {"cancelled", 0}}},
+	{name: "a hang-up during the commit", run: strike(atCommit, hangUp), needsHangUps: true, want: []outcome{{"success", 1}, {"cancelled", 0}, {"cancelled", 1}}},
+	{name: "a dropped connection before the commit", run: strike(atWrite, dropConnection), want: []outcome{{"error", 0}}},
+	{name: "a dropped connection and a loss during the commit", run: strike(atCommit, eraseLocks, noticeLoss, dropConnection), want: []outcome{{"error", 1}}},
+	{name: "a frozen holder", run: freezeHolder, want: []outcome{{"lock-error", 0}, {"error", 0}}},
+}
+
+func testTransactionFaults(t *testing.T, samples []transactionSample, open func(*testing.T) (*sql.DB, string)) {
+	for _, sample := range samples {
+		t.Run(sample.name, func(t *testing.T) {
+			t.Parallel()
+			r := startSampleRun(t, sample, open)
+			for _, fault := range transactionFaults {
+				if fault.needsHangUps && !sample.seesHangUps {
+					continue
+				}
+				const commits = "SELECT count(*) FROM commits"
+				before, told := r.number(commits), fault.run(r)
+				// This call's fence waits for the earlier transaction, so the count after it is final.
+				if next := r.ask("printed"); next != "success" {
+					t.Fatalf("after %s: got %s for the next call, want success", fault.name, next)
+				}
+				if got := (outcome{told, r.number(commits) - before - 1}); !slices.Contains(fault.want, got) {
+					t.Errorf("%s: got %+v, want one of %+v", fault.name, got, fault.want)
+				}
+			}
+		})
+	}
+}
+
+// strike returns a run in which faults occur while the database pauses the transaction.
+func strike(at pausePoint, faults ...func(*sampleRun)) func(*sampleRun) string {
+	return func(r *sampleRun) string {
+		resume := r.pause(at)
+		call := r.order("printed")
+		if !r.reachesPause(call) {
+			r.t.Fatalf("got %s before the fault", r.response(call))
+		}
+		for _, fault := range faults {
+			fault(r)
+		}
+		resume()
+		return r.await(call)
+	}
+}
+
+func eraseLocks(r *sampleRun)     { r.redis.Do("FLUSHALL") }
+func hangUp(r *sampleRun)         { r.ask("hang-up") }
+func dropConnection(r *sampleRun) { r.proxy.Cut() }
+
+func noticeLoss(r *sampleRun) {
+	if got := r.ask("renew"); got != "lock-error" {
+		r.t.Fatalf("got %s for the renewal of an erased lock, want lock-error", got)
+	}
+}
+
+// freezeHolder stops the caller between two statements, until the next holder has passed the fence.
+func freezeHolder(r *sampleRun) string {
+	t, resume := r.t, r.pause(atWrite)
+	var call int
+	polltest.Until(t, "the holder writes within its limit", func() bool {
+		began := time.Now()
+		call = r.order("limited")
+		paused := r.reachesPause(call)
+		if !paused && time.Since(began) < sampleLimit {
+			t.Fatalf("got %s before the freeze", r.response(call))
+		}
+		return paused
+	})
+	must(t, syscall.Kill(r.pid, syscall.SIGSTOP))
+	polltest.Until(t, "the holder has stopped", func() bool {
+		return strings.Contains(output(t, exec.Command("ps", "-o", "stat=", "-p", strconv.Itoa(r.pid))), "T")
+	})
+	resume()
+	eraseLocks(r)
+
+	ctx, _ := polltest.WhileMoving(t)
+	next, err := r.db.BeginTx(ctx, nil)
+	must(t, err)
+	if err := fencesql.Check(ctx, next, fencesql.PostgreSQL, r.key, library.Token{Key: r.key, Number: 1 << 52}); err != nil {
+		t.Fatalf("got %v for the next holder, want that the database ends the frozen transaction", err)
+	}
+	must(t, next.Rollback())
+	must(t, syscall.Kill(r.pid, syscall.SIGCONT))
+	return r.await(call)
+}
+
+// A sampleRun is a caller of one sample, on a database that counts its commits and can pause them.
+//
+// The callers are sample_caller.py, and those in testdata/callers. They read numbered orders, and run them
+// concurrently. Each response has the number, and success, lock-error, cancelled or error. The orders:
+//
+//	printed   calls the sample
+//	careless  calls a copy whose work catches a SQL error
+//	limited   calls a copy with the manual's timeouts, shortened to sampleLimit
+//	renew     renews the latest lease
+//	hang-up   cancels the latest call
+type sampleRun struct {
+	t      *testing.T
+	db     *sql.DB
+	redis  *testserver.Redis
+	proxy  *testserver.Proxy // between the caller and the database
+	key    string
+	caller *script
+	pid    int
+	orders int
+}
+
+// Each sample changes one row of one of these tables, which gets the triggers.
+const sampleTables = `
+CREATE TABLE invoice AS SELECT 42 AS id, false AS paid;
+CREATE TABLE account AS SELECT 1 AS id, 0 AS balance;
+CREATE TABLE counter AS SELECT 1 AS id, 0 AS value;`
+
+func startSampleRun(t *testing.T, sample transactionSample, open func(*testing.T) (*sql.DB, string)) *sampleRun {
+	cmd := sample.command(t)
+	db, source := open(t)
+	table, _, _ := strings.Cut(sample.key, "/")
+	triggers := change(t, fmt.Sprintf(pauseTriggers, atWrite, atCommit), "ON counter", "ON "+table)
+	_, err := db.Exec(fencesql.Migration(fencesql.PostgreSQL) + sampleTables + triggers)
+	must(t, err)
+	address, err := url.Parse(source)
+	must(t, err)
+	r := &sampleRun{t: t, db: db, key: sample.key, redis: testserver.StartRedis(t, testserver.RedisOptions{}), proxy: testserver.StartProxy(t, address.Host)}
+	address.Host = r.proxy.Addr
+	cmd.Env = append(cmd.Environ(), "REDIS_URL=redis://"+r.redis.Addr, "DATABASE_URL="+address.String())
+	r.caller = startScript(t, cmd)
+	r.pid = cmd.Process.Pid
+	return r
+}
+
+func (r *sampleRun) pause(at pausePoint) (resume func()) {
+	tx, err := r.db.BeginTx(r.t.Context(), nil)
+	must(r.t, err)
+	_, err = tx.Exec("SELECT pg_advisory_xact_lock($1)", int(at))
+	must(r.t, err)
+	return func() { must(r.t, tx.Commit()) }
+}
+
+// reachesPause waits until a call is paused or has ended, and reports whether it is paused.
+func (r *sampleRun) reachesPause(call int) (paused bool) {
+	polltest.Until(r.t, "the holder is paused", func() bool {
+		paused = r.number("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'") > 0
+		return paused || r.response(call) != "" || r.caller.ended.Load()
+	})
+	return paused
+}
+
+func (r *sampleRun) ask(order string) string { return r.await(r.order(order)) }
+
+func (r *sampleRun) order(order string) (call int) {
+	r.orders++
+	fmt.Fprintln(r.caller.input, r.orders, order)
+	return r.orders
+}
+
+func (r *sampleRun) await(call int) string {
+	polltest.Until(r.t, "a response", func() bool { return r.response(call) != "" || r.caller.ended.Load() })
+	if r.caller.ended.Load() {
+		r.t.Fatalf("the caller has crashed: %v", r.caller.err)
+	}
+	return r.response(call)
+}
+
+// response returns the result of a call, or "" while it runs.
+func (r *sampleRun) response(call int) string {
+	match := regexp.MustCompile(fmt.Sprintf(`<%d ([a-z-]+)>`, call)).FindStringSubmatch(r.caller.out.String())
+	if match == nil {
+		return ""
+	}
+	return match[1]
+}
+
+func (r *sampleRun) number(query string) (n int) {
+	r.t.Helper()
+	must(r.t, r.db.QueryRow(query).Scan(&n))
+	return n
+}
