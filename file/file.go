@@ -44,6 +44,13 @@
 //
 // Every operation on its key returns a [*DamageError] until you move the file away. That discards the
 // claims in it, so first stop the programs that use the key, or wait for the longest of their TTLs.
+//
+// # Reading the source
+//
+//   - batch.go and recordfile.go change a record under its flock.
+//   - reboot.go decides what survives a reboot, and for how long.
+//   - presence.go detects dead waiters, and sweep.go removes unused records.
+//   - Package internal/backlog keeps long queues, and lets shares pass waiters.
 package file
 
 import (

@@ -12,6 +12,13 @@
 //
 // The API server reports its time in whole seconds, and can't reject a write that arrives after
 // its deadline. [record.OnObjects] describes the resulting guarantees.
+//
+// # Reading the source
+//
+//   - store.go reads and writes Leases for package record, through internal/storehttp.
+//   - lease.go has what client-go sees. The record is a Lease annotation, because a custom resource
+//     would need an administrator to install it, and client-go would not see it.
+//   - The subpackage kubeconfig refreshes its credentials with internal/credential.
 package kubernetes
 
 import (

@@ -5,6 +5,15 @@
 // leader, so keep the servers' clocks within 100 ms of each other. Locks survive if a server
 // process is killed. After a power failure a server may lose the last two minutes of writes,
 // unless you set "sync_interval: always" in the jetstream block of its configuration.
+//
+// # Reading the source
+//
+// The backend is built on package record.
+//   - nats.go swaps a record, and confirm.go confirms it. follow.go sends the requests that follow a
+//     write.
+//   - bucket.go creates the bucket, and checks its settings.
+//   - failover.go decides when to leave a server that is cut off from its peers, and probe.go tests
+//     the other servers.
 package nats
 
 import (

@@ -11,6 +11,13 @@
 // A quorum does not serve waiters in FIFO order, and supports only exclusive locks. Other claims
 // fail with [driver.ErrUnsupported], because shared holders can win different majorities, so no
 // node is sure to count them all.
+//
+// # Reading the source
+//
+//   - acquire.go, renew.go and release.go have the operations. Package internal/ballot decides each
+//     round, and hold.go executes it.
+//   - rejoin.go restores a held lock on a node that lacks it.
+//   - clocks.go watches the nodes' clocks.
 package quorum
 
 import (

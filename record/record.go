@@ -23,6 +23,16 @@
 // keep their places in its memory, the backlog. Inspect counts them, but does not list them.
 //
 // On [Objects] each claim has a stamp, which records when its TTL was last restarted.
+//
+// # Reading the source
+//
+//   - decide.go applies requests to a record, and commit.go reports the results once the store has
+//     confirmed them. repeat.go detects duplicate writes.
+//   - snapshot.go, clock.go and line.go have the record and its time. Package internal/linejson is
+//     the stored format.
+//   - objects.go and stamps.go serve a store without a precise clock.
+//   - advice.go follows record/internal/pace, which has the pauses, the backoff and the polling.
+//   - Package internal/backlog keeps long queues, and lets shares pass waiters.
 package record
 
 import (

@@ -9,6 +9,18 @@
 //
 // This package does not sign requests. The module github.com/pawlock/pawl/s3/awsconfig provides a
 // signing HTTP client, and the opener for s3:// URLs.
+//
+// # Reading the source
+//
+// The backend is built on package record. It makes three kinds of request, so it needs no S3 library.
+//   - Package internal/s3api has the requests and the server check, on top of internal/storehttp.
+//   - Package internal/throttle tells record that the server allows one write per second.
+//   - Module s3/awsconfig takes signatures and credentials from AWS's own libraries, so that only its
+//     users compile them. It refreshes the credentials with internal/credential.
+//   - Package internal/testkit/s3test is an in-memory server.
+//
+// The backend never deletes a lock. A deletion would drop the last token, and each policy would need
+// s3:DeleteObject. Some servers also accept any If-Match for a missing object.
 package s3
 
 import (

@@ -44,6 +44,13 @@
 // Every error response has the field "error", with a message that says what happened and what to
 // do, except where Terraform or FleetLock expects its own format. A duration of -1 means unlimited
 // or unknown.
+//
+// # Reading the source
+//
+//   - claim.go reads an acquire. waiter.go, lease.go and hold.go say how long its grant lasts.
+//   - attempt.go and withdraw.go wait for a turn of internal/attempts.
+//   - terraform.go and fleetlock.go have those two protocols.
+//   - rights.go has the roles, and the directory dashboard the UI.
 package serve
 
 import (

@@ -13,6 +13,11 @@ import (
 // A balancer or a firewall may forget connections, and tell neither end. A request on such a
 // connection has no answer, and the next request would get the next dead connection of the pool.
 // So a request that waits too long has all idle connections pinged, which closes the dead ones.
+// database/sql can't be asked for a new connection, and a ping before each request would double the
+// round trips.
+//
+// In a lasting outage, pings open at most two connections a second: see [reconnectEvery]. That can
+// shorten the outage that a lease survives by up to 0.8 s.
 
 // An effect says what a request does, and so whether the pool may interrupt it.
 //

@@ -36,9 +36,19 @@
 // at a time. If your transactions can use up the pool of db, open another [sql.DB] for the
 // locks. Otherwise renewals wait for a connection, and leases are lost.
 //
+// Let db keep an idle connection, unless it is built on another pool, such as a pgxpool. With
+// SetMaxIdleConns(0), the backend opens thousands of connections while the server is frozen.
+//
 // SQLite allows only one write transaction at a time, so a renewal waits for every other write,
 // and a transaction that lasts longer than the TTL causes the lease to be lost. An acquire that
 // is blocked by such a transaction reports that the lock is held.
+//
+// # Reading the source
+//
+// The backend is built on package record.
+//   - dialect.go has the conditional writes, and held.go the check inside your transaction.
+//   - silent.go finds dead connections, and disconnect.go cleans the pool after one was closed.
+//   - Package internal/sqlcheck has the rejected settings, and internal/sqltext the key encodings.
 package sqlstore
 
 import (

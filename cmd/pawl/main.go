@@ -4,6 +4,26 @@
 //	pawl run deploy -- ./deploy.sh
 //
 // Run pawl --help for the rest.
+//
+// # Reading the source
+//
+// Most commands have a file of their name, such as run.go. Other topics are in these files:
+//   - step.go and handlefile.go run a step under a handle.
+//   - metricsfile.go writes --metrics-file.
+//   - origin.go names a setting's origin in an error.
+//   - usage.go has the usage hints, and suggest.go the commands that messages suggest.
+//   - system_windows.go has most of the code for Windows, with internal/neterr for socket errors, and
+//     internal/inuse for files that another process has open.
+//
+// The packages in cmd/pawl/internal do the rest:
+//   - config reads the configuration. input cleans pasted values, and internal/textfile pasted files.
+//   - open lists the stores, and relogin rotates their passwords.
+//   - waiting waits for a lock, supervise runs a command under it, and proc controls its processes.
+//   - systemd handles a command's notifications, watchdog and sockets.
+//   - console and view print, and fault words the errors.
+//   - who builds holder labels, with internal/labeltext.
+//   - survey is behind pawl ls and pawl watch. doctor, verify and lab are those commands.
+//   - users has the users of pawl serve, and reload handles its SIGHUP.
 package main
 
 import (

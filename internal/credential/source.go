@@ -1,4 +1,8 @@
 // Package credential keeps credentials that expire or change, and runs the programs that print them.
+//
+// The AWS and Kubernetes libraries are not enough for a lock. They run a credential helper within a
+// request, once the old credentials have expired, and with the job's standard input. client-go also
+// reads a changed token file only once a minute, and does not retry a request that got a 401.
 package credential
 
 import (

@@ -9,6 +9,13 @@
 //
 // The client must be for a single server or for Sentinel. A cluster is refused with
 // [driver.ErrUnsupported]: use redis/goredis for that.
+//
+// # Reading the source
+//
+//   - deadline.go covers the calls in which rueidis ignores a deadline.
+//   - pool.go finds dead connections, with redis/internal/overdue. disconnect.go cleans the pool
+//     after a connection was closed.
+//   - open.go opens URLs, with redis/internal/redisurl.
 package rueidis
 
 import (

@@ -22,6 +22,13 @@
 //	postgres://...?default_query_exec_mode=exec
 //
 // To get notifications in such a setup, give the backend a db that connects directly to PostgreSQL.
+//
+// # Reading the source
+//
+//   - listener.go receives the notifications.
+//   - choice.go chooses among the hosts of a URL, and hosts.go connects to them.
+//   - ahead.go lets the CLI wait for an unresponsive first host.
+//   - survey.go tells pawl doctor whether all hosts and addresses are one store.
 package pgnotify
 
 import (

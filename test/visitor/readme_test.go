@@ -202,13 +202,23 @@ func TestTheArchitectureNamesWhatExists(t *testing.T) {
 // ARCHITECTURE.md leads to packages, and their comments lead to the files.
 func TestThePackageCommentsBehindTheArchitectureNameWhatExists(t *testing.T) {
 	named := regexp.MustCompile(`\s(\w+\.go)\b`)
-	for file := range strings.FieldsSeq(run(t, "../..", nil, "git", "grep", "-l", "^// # Reading the source$", "--", "*.go")) {
-		comment, _, _ := strings.Cut(read(t, "../..", file), "\npackage ")
-		for _, m := range named.FindAllStringSubmatch(comment, -1) {
-			if _, err := os.Stat(filepath.Join("../..", filepath.Dir(file), m[1])); err != nil {
-				t.Errorf("%s names %s, which does not exist", file, m[1])
+	repo, names := clone(t), 0
+	err := filepath.WalkDir(repo, func(file string, _ os.DirEntry, err error) error {
+		if err != nil || filepath.Ext(file) != ".go" {
+			return err
+		}
+		_, guide, _ := strings.Cut(read(t, "", file), "\n// # Reading the source\n")
+		guide, _, _ = strings.Cut(guide, "\npackage ")
+		for _, m := range named.FindAllStringSubmatch(guide, -1) {
+			names++
+			if _, err := os.Stat(filepath.Join(filepath.Dir(file), m[1])); err != nil {
+				t.Errorf("%s names %s, which does not exist", strings.TrimPrefix(file, repo+"/"), m[1])
 			}
 		}
+		return nil
+	})
+	if err != nil || names == 0 {
+		t.Errorf("got %d names, %v", names, err)
 	}
 }
 

@@ -18,7 +18,8 @@ import (
 // key that only one client uses never rests.
 //
 // A rest of 50 ms is enough for a round trip of 15 ms, one of 200 ms for 60 ms, and one of 500 ms
-// for 160 ms. docs/stores/records.md lists the writes against which no rest helps.
+// for 160 ms. docs/stores/records.md lists the writes against which no rest helps. A client
+// that has used the key for less than 200 ms does not rest yet.
 const (
 	holderRest     = 200 * time.Millisecond
 	lateHolderRest = 500 * time.Millisecond

@@ -1,4 +1,11 @@
 // Package redisurl parses and opens Redis URLs. The adapters of all client libraries share it.
+//
+// # Reading the source
+//
+//   - onestore.go rejects a URL that names two stores.
+//   - listed.go gets past frozen sentinels and cluster nodes.
+//   - votes.go, follower.go and listening.go decide when to leave a master that is cut off from its
+//     peers.
 package redisurl
 
 import (

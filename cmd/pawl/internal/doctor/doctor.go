@@ -3,6 +3,14 @@
 //
 // It only reads, unless it is asked to take a lock, or has to test the conditional writes of S3.
 // If the store does not permit a check, its outcome is [Unknown], and never an error.
+//
+// # Reading the source
+//
+// Each store's checks are in cmd/pawl/internal/stores.
+//   - guarantees.go builds the table of guarantees, and probe.go takes the test lock.
+//   - addresses.go and probe_addresses.go find out whether the hosts of a URL, and the addresses of a
+//     name, are one store. For SQL, stores/database and sqlstore/pgnotify compare the servers.
+//   - ahead.go waits for an unresponsive first PostgreSQL host.
 package doctor
 
 import (

@@ -14,6 +14,18 @@ import (
 // Many programs abort at a second stop signal, so [Tree.Stop] must not send that worker another.
 // A delivery to a group also covers the processes that join it later, because they may be part
 // of the clean-up.
+//
+// For pawl run, this has the following effects:
+//   - A command that survives Ctrl-C, HUP, QUIT or ALRM, as in a reload, still gets --kill-signal at
+//     a later loss or --max-runtime.
+//   - If it exits within [exitsWithin] after such a signal, the processes that it leaves count as
+//     stopping. They get --kill-signal only if pawl then gets a TERM, and never after Ctrl-C. If it
+//     exits later, they get --kill-signal as usual.
+//   - A command that still runs --stop-timeout after a forwarded INT or an --on-request signal gets
+//     --kill-signal at a later loss or --max-runtime.
+//   - A process that missed the signal, or ignores it, gets --kill-signal once its signalled
+//     ancestors have exited.
+//   - A process that joins the group after the signal gets only KILL.
 type delivery struct {
 	signal  syscall.Signal
 	at      time.Time

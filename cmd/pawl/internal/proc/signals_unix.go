@@ -45,6 +45,7 @@ func fromKeys(s syscall.Signal) bool {
 }
 
 // A Relay passes signals on to a [Tree], so that each reaches the command once.
+// A second INT makes Terraform abort without cleaning up.
 type Relay struct {
 	Tree  *Tree
 	Typed bool // the command was started in our process group, and that has a terminal

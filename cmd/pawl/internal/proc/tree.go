@@ -8,6 +8,12 @@
 //
 // On Unix the package waits for all children of this process, except those of package os/exec. So
 // nothing in the program may start a child in another way while a [Tree] lives.
+//
+// # Reading the source
+//
+//   - signals_unix.go forwards signals, and sender_linux.go finds out who sent one.
+//   - delivery.go prevents a second stop signal.
+//   - tracker.go finds descendants on macOS, and tree_windows.go controls them on Windows.
 package proc
 
 import (

@@ -1,4 +1,7 @@
 // Package users checks the logins of pawl serve.
+//
+// Permissions have a separate file. In the users file, any text after the name may be part of a login
+// token, so a line has no room for them.
 package users
 
 import (
