@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,34 +11,6 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/redis"
 )
-
-// BenchmarkUncontended locks and unlocks keys that nobody else wants.
-func BenchmarkUncontended(b *testing.B) {
-	for _, goroutines := range []int{1, 64} {
-		b.Run(fmt.Sprintf("goroutines=%d", goroutines), func(b *testing.B) {
-			s := testserver.StartRedis(b, testserver.RedisOptions{})
-			c := newClient(b, s.Addr)
-			var next, left atomic.Int64
-			left.Store(int64(b.N))
-			done := make(chan struct{})
-			b.ReportAllocs()
-			b.ResetTimer()
-			for range goroutines {
-				go func() {
-					defer func() { done <- struct{}{} }()
-					key := fmt.Sprint("k", next.Add(1))
-					for left.Add(-1) >= 0 {
-						claim := c.must(b, c.mutex(key))
-						c.release(b, claim)
-					}
-				}()
-			}
-			for range goroutines {
-				<-done
-			}
-		})
-	}
-}
 
 // BenchmarkServerTime measures how long the server works on a script, by the server's own
 // count. It takes the smallest of all rounds, because that clock runs on while other
