@@ -24,12 +24,24 @@ type Gatherer[R any] struct {
 	// ctx is done.
 	Many func(ctx context.Context, rs []R)
 
+	// Congested, if not nil, reports whether a call of Many (if batch is true) or of One would have
+	// to wait long for a connection. Requests then wait here instead, where they share
+	// the next free connection. In the client library, each would open a connection of its own, or get
+	// one just before its deadline and close it by timing out. With TLS, those handshakes can keep a
+	// server overloaded long after a stall.
+	//
+	// One call of each kind is always allowed, so that other users of the pool can't starve the Gatherer.
+	Congested func(batch bool) bool
+
 	yielder yielder
 
 	mu      sync.Mutex
 	alone   int           // guarded by mu: the number of individual requests in flight
+	batches int           // guarded by mu: the number of batches in flight
 	sending int           // guarded by mu: the number of sender slots in use
 	waiting []*request[R] // guarded by mu: for the next batch
+	began   time.Time     // guarded by mu: when the latest batch was taken
+	freed   chan struct{} // guarded by mu: closed when a call returns; nil if no sender waits for that
 }
 
 // These limits were measured with 64 goroutines on two processors. With fewer concurrent batches,
@@ -44,6 +56,15 @@ const (
 // connection may be dead, and would block the slot until the batch's last request times out.
 const patience = 50 * time.Millisecond
 
+// recheck is how often a sender checks whether the congestion is over.
+const recheck = 5 * time.Millisecond
+
+// maxHoldBack is how long a congestion may delay the next batch. The calls in flight may hang on dead
+// connections, or in a handshake with a frozen master that has been replaced, while a new connection
+// would work. Renewals must not wait for their timeouts. With half of this time, the additional
+// handshakes already prolong a stall.
+const maxHoldBack = 2 * time.Second
+
 // A request waits for a batch, or for the answers to one.
 type request[R any] struct {
 	ctx  context.Context
@@ -56,10 +77,10 @@ type request[R any] struct {
 // then still owns r, and may or may not send it.
 func (g *Gatherer[R]) Do(ctx context.Context, r R) error {
 	g.mu.Lock()
-	if g.alone < maxAlone {
+	if g.alone < maxAlone && !g.mustWait(g.alone, false) {
 		g.alone++
 		g.mu.Unlock()
-		defer g.back()
+		defer g.finish(&g.alone)
 		g.One(ctx, r)
 		return nil
 	}
@@ -85,10 +106,20 @@ func (g *Gatherer[R]) Waiting() int {
 	return len(g.waiting)
 }
 
-func (g *Gatherer[R]) back() {
+// mustWait reports whether a call must wait, given how many of its kind are in flight.
+func (g *Gatherer[R]) mustWait(inFlight int, batch bool) bool {
+	return inFlight > 0 && g.Congested != nil && g.Congested(batch)
+}
+
+// finish records that a call has returned, and wakes the senders in holdBack.
+func (g *Gatherer[R]) finish(inFlight *int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.alone--
+	*inFlight--
+	if g.freed != nil {
+		close(g.freed)
+		g.freed = nil
+	}
 }
 
 // send sends batches until nobody waits.
@@ -96,6 +127,7 @@ func (g *Gatherer[R]) send() {
 	for batch := g.next(); len(batch) > 0; batch = g.next() {
 		relief := time.AfterFunc(patience, g.send)
 		g.exchange(batch)
+		g.finish(&g.batches)
 		for _, q := range batch {
 			close(q.done)
 		}
@@ -111,12 +143,37 @@ func (g *Gatherer[R]) next() []*request[R] {
 	g.yielder.yield(runtime.Gosched)
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.holdBack()
 	n := min(len(g.waiting), maxBatch)
 	batch := g.waiting[:n:n]
 	if g.waiting = g.waiting[n:]; n == 0 {
 		g.sending--
+	} else {
+		g.batches++
+		g.began = time.Now()
 	}
 	return batch
+}
+
+// holdBack waits until the next batch may be sent. The caller holds g.mu, which holdBack releases
+// while it waits.
+func (g *Gatherer[R]) holdBack() {
+	for len(g.waiting) > 0 && g.mustWait(g.batches, true) && time.Since(g.began) < maxHoldBack {
+		if g.freed == nil {
+			g.freed = make(chan struct{})
+		}
+		freed := g.freed
+		g.mu.Unlock()
+		select {
+		case <-freed: // so that no sender outlives the last request
+		case <-time.After(recheck):
+		}
+		g.mu.Lock()
+		// Abandoned requests could fill the next batch, which would then send nothing.
+		for len(g.waiting) > 0 && g.waiting[0].ctx.Err() != nil {
+			g.waiting = g.waiting[1:]
+		}
+	}
 }
 
 // exchange sends those requests of batch whose callers are still waiting. It waits for the

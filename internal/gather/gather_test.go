@@ -185,6 +185,52 @@ func TestARequestOvertakesHangingBatchesAndTheirBacklog(t *testing.T) {
 	})
 }
 
+func TestRequestsShareABatchWhileThePoolIsCongested(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := new(server)
+		g := newGatherer(s)
+		over := time.Now().Add(time.Second)
+		g.Congested = func(bool) bool { return time.Now().Before(over) }
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		s.dead.Store(true)
+		var all sync.WaitGroup
+		for i := range 6 {
+			all.Go(func() { _ = g.Do(ctx, &i) }) // the answer is lost
+			time.Sleep(100 * time.Millisecond)
+		}
+		all.Wait()
+		if want := [][]int{{1}, {2, 3, 4, 5}}; !slices.Equal(s.alone, []int{0}) || !slices.EqualFunc(s.many, want, slices.Equal) {
+			t.Errorf("got %v alone and the batches %v, want [0] and %v", s.alone, s.many, want)
+		}
+	})
+}
+
+func TestALastingCongestionDelaysABatchByTwoSeconds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := new(server)
+		g := newGatherer(s)
+		g.Congested = func(bool) bool { return true }
+		s.dead.Store(true)
+		var all sync.WaitGroup
+		defer all.Wait()
+		hang := func(requests int, timeout time.Duration) {
+			for i := range requests {
+				all.Go(func() {
+					ctx, cancel := context.WithTimeout(t.Context(), timeout)
+					defer cancel()
+					_ = g.Do(ctx, &i) // the answer is lost
+				})
+			}
+			synctest.Wait()
+		}
+		hang(2, time.Minute)   // one alone, and one in a batch
+		hang(600, time.Second) // more than a batch, and abandoned before it is sent
+		s.dead.Store(false)
+		ask(t, g, 1, 2*time.Second+takes)
+	})
+}
+
 // The scheduler promises no order, so the test asks only that some of many rounds have one batch.
 func TestCallersThatWakeTogetherShareABatch(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))

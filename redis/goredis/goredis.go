@@ -8,6 +8,14 @@
 // that embeds either. With any other client, requests fail with [driver.ErrUnsupported]. A
 // redis.Ring or redis.MultiDBClient picks whichever server it can reach, so two clients
 // could hold the same lock on different servers.
+//
+// # Reading the source
+//
+//   - batch.go sends the batches, and congestion.go holds them back while the pool is congested.
+//   - pool.go finds dead connections, with redis/internal/overdue. disconnect.go cleans the pool
+//     after a connection was closed.
+//   - redis/internal/deadline covers the calls in which go-redis ignores a deadline.
+//   - open.go opens URLs, with redis/internal/redisurl.
 package goredis
 
 import (
@@ -58,6 +66,7 @@ func NewNode(rdb goredis.UniversalClient) redis.Node {
 		n.punctual = o.ReadTimeout >= 0 && o.WriteTimeout >= 0 // in the options as go-redis has normalized them, a negative timeout disables socket deadlines
 		n.timeouts = n.punctual && !o.ContextTimeoutEnabled
 		n.single = rdb
+		n.asksSentinel = o.Addr == "FailoverClient"
 		n.check = func(ctx context.Context, r *overdue.Request) { n.checkPool(ctx, rdb, r) }
 		n.gatherer = n.newGatherer()
 	case cluster:
@@ -109,6 +118,8 @@ type node struct {
 	pings    sync.Map                       // address of a server -> *inflight.Call, with which concurrent calls of dropClosed share their pings
 	check    overdue.Check                  // checks the connection pool of the single-server client
 	watcher  overdue.Watcher
+
+	asksSentinel bool // checkPool also has to find the dead connections to sentinels
 }
 
 // timely returns the client for a request that must return by the deadline of ctx. Unless
@@ -149,26 +160,6 @@ type copied struct {
 	client  *goredis.Client
 	timeout time.Duration
 	made    time.Time
-}
-
-// newGatherer returns the Gatherer that batches n's requests into pipelines. A request that is not
-// batched uses its own connection.
-func (n *node) newGatherer() *gather.Gatherer[*goredis.Cmd] {
-	return &gather.Gatherer[*goredis.Cmd]{
-		One: func(ctx context.Context, cmd *goredis.Cmd) { _ = n.timely(ctx).Process(ctx, once{cmd}) },
-		Many: func(ctx context.Context, cmds []*goredis.Cmd) {
-			pipeline := n.timely(ctx).Pipeline()
-			for _, cmd := range cmds {
-				_ = pipeline.Process(ctx, once{cmd}) // Exec sends it
-			}
-			_, err := pipeline.Exec(ctx)
-			for _, cmd := range cmds {
-				if err != nil && cmd.Err() == nil && cmd.Val() == nil {
-					cmd.SetErr(err) // a hook or the handshake failed the whole pipeline, and only Exec returned the error
-				}
-			}
-		},
-	}
 }
 
 // once is a command that go-redis sends only once. Otherwise go-redis repeats a command
@@ -270,7 +261,7 @@ func (n *node) process(ctx context.Context, cmd *goredis.Cmd) (any, error) {
 	if n.gatherer != nil {
 		err = n.gatherer.Do(ctx, cmd)
 	} else {
-		_ = n.rdb.Process(ctx, once{cmd}) // cmd has the error
+		_ = n.rdb.Process(ctx, batchable{once{cmd}}) // cmd has the error
 	}
 	if err == nil { // after an error cmd may still be in flight, and must not be read
 		err = cmd.Err()

@@ -20,8 +20,8 @@ import (
 
 // These are the default pool sizes for each server. A connection is opened only if all others are busy.
 const (
-	poolSize        = 4  // requests are pipelined, so a few connections are enough
-	clusterPoolSize = 64 // each request occupies a connection for its round trip
+	poolSize        = 4  // for single requests; batches have a pool of their own
+	clusterPoolSize = 64 // for batches too, with room to get past dead connections
 )
 
 // Opener returns the opener for Redis and Valkey URLs: a single server, Sentinel, Cluster
@@ -32,20 +32,24 @@ func Opener() storeurl.Opener {
 			_, err := tuning(u)
 			return err
 		},
-		Dial: func(u *storeurl.URL) (redisurl.Client, error) {
-			rdb, follower, err := dial(u)
-			if err != nil {
-				return redisurl.Client{}, err
-			}
-			n := NewNode(rdb).(*node)
-			return follower.Wrap(redisurl.Client{Node: n, Info: n.info, Closer: rdb}), nil
-		},
+		Dial: dialNode,
 	}.Opener()
 	o.Connect = opening.Connect(func(u *storeurl.URL) (goredis.UniversalClient, error) {
 		rdb, _, err := dial(u)
 		return rdb, err
 	})
 	return o
+}
+
+// dialNode is like dial, but adapts the client for a backend.
+func dialNode(u *storeurl.URL) (redisurl.Client, error) {
+	rdb, follower, err := dial(u)
+	if err != nil {
+		return redisurl.Client{}, err
+	}
+	n := NewNode(rdb).(*node)
+	n.asksSentinel = false // redisurl.Listed closes dead connections to sentinels, without dialling the master
+	return follower.Wrap(redisurl.Client{Node: n, Info: n.info, Closer: rdb}), nil
 }
 
 // dial returns a client for a single server, Sentinel or a cluster. For Redlock, call it with each
@@ -91,8 +95,12 @@ func dial(u *storeurl.URL) (goredis.UniversalClient, *redisurl.Follower, error) 
 			PoolTimeout: tuned.PoolTimeout, PoolFIFO: tuned.PoolFIFO, MinIdleConns: tuned.MinIdleConns, MaxIdleConns: tuned.MaxIdleConns,
 			MaxActiveConns: tuned.MaxActiveConns, ConnMaxIdleTime: tuned.ConnMaxIdleTime, ConnMaxLifetime: tuned.ConnMaxLifetime,
 			DisableIdentity: true, MaintNotificationsConfig: quiet, Dialer: listed.Dial,
+			PipelinePoolSize: -1, // batches use the same pool, so that pool_size and max_active_conns limit them too
 		})
-		rdb.OnNewNode(func(c *goredis.Client) { c.AddHook(skipFrozen{c.Options().Addr, listed}) })
+		rdb.OnNewNode(func(c *goredis.Client) {
+			c.AddHook(skipFrozen{addr: c.Options().Addr, listed: listed})
+			c.AddHook(newBatchScripts(c))
+		})
 		return rdb, nil, nil
 	}
 	o := &goredis.Options{

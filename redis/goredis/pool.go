@@ -54,10 +54,13 @@ func (n *node) watchServer(ctx context.Context, server single) *overdue.Request 
 // checkPool drops the dead connections of server. It does so only if a new connection gets a reply
 // while r still has none, so that a slow or frozen server keeps its connections.
 func (n *node) checkPool(ctx context.Context, server single, r *overdue.Request) {
+	if !n.asksSentinel && exhausted(server) {
+		return // there is no idle connection to drop, and another handshake would delay those in progress
+	}
 	limiter, _ := n.checks.LoadOrStore(server.Options().Addr, new(overdue.Limiter))
 	limiter.(*overdue.Limiter).Run(func() {
 		began := time.Now()
-		if server.Options().Addr == "FailoverClient" {
+		if n.asksSentinel {
 			end, _ := ctx.Deadline()
 			defer time.AfterFunc(end.Sub(began)/4, func() { askSentinel(server) }).Stop()
 		}

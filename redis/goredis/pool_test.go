@@ -8,10 +8,9 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl"
-	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/internal/wire"
+	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
 	"github.com/pawlock/pawl/redis/internal/redistest"
 	"github.com/pawlock/pawl/storeurl"
@@ -71,31 +70,31 @@ func TestASlowServerKeepsItsConnections(t *testing.T) {
 // The connections to the sentinel are dead too, so a new one to the master has to wait for them.
 func TestDeadConnectionsToSentinelAreDroppedTogether(t *testing.T) {
 	t.Parallel()
-	for name, connect := range map[string]func(*testing.T, *testserver.Sentinel, *wire.Wire) goredis.UniversalClient{
-		"URL": func(t *testing.T, s *testserver.Sentinel, w *wire.Wire) goredis.UniversalClient {
+	for name, connect := range map[string]func(*testing.T, *testserver.Sentinel, *wire.Wire) (*goredis.Client, redis.Node){
+		"URL": func(t *testing.T, s *testserver.Sentinel, w *wire.Wire) (*goredis.Client, redis.Node) {
 			u, err := storeurl.Parse(fmt.Sprintf("redis+sentinel://%s/%s%s&pool_size=%d", s.Addrs()[0], s.Name, redistest.Unhurried, redistest.PoolSize), adapter.Opener())
 			if err != nil {
 				t.Fatal(err)
 			}
 			u.Dial = w.Dial
-			rdb, err := opening.Client[goredis.UniversalClient](adapter.Opener(), u)
+			c, err := adapter.DialNode(u)
 			if err != nil {
 				t.Fatal(err)
 			}
-			return rdb
+			return c.Closer.(*goredis.Client), c.Node
 		},
-		"user": func(_ *testing.T, s *testserver.Sentinel, w *wire.Wire) goredis.UniversalClient {
-			return goredis.NewFailoverClient(&goredis.FailoverOptions{MasterName: s.Name, SentinelAddrs: s.Addrs(), Dialer: w.Dial, PoolSize: redistest.PoolSize})
+		"user": func(_ *testing.T, s *testserver.Sentinel, w *wire.Wire) (*goredis.Client, redis.Node) {
+			rdb := goredis.NewFailoverClient(&goredis.FailoverOptions{MasterName: s.Name, SentinelAddrs: s.Addrs(), Dialer: w.Dial, PoolSize: redistest.PoolSize})
+			return rdb, adapter.NewNode(rdb)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s, w := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Sentinels: 1, Steady: true}), new(wire.Wire)
 			t.Cleanup(w.Close)
-			rdb := connect(t, s, w)
-			user := userOf(t, rdb.(*goredis.Client).WithTimeout(patience)) // the same pools, and time to fill them
-			c := &client{Backend: adapter.New(rdb), ids: driver.NewIdentity("test")}
-			defer c.Close()
+			rdb, node := connect(t, s, w)
+			user := userOf(t, rdb.WithTimeout(patience)) // the same pools, and time to fill them
+			c := clientOn(t, node)
 			held := c.mutex("k")
 			held.TTL = time.Hour
 			held = c.must(t, held)

@@ -12,6 +12,7 @@ import (
 // one at a time, and waits for the full timeout if a node is frozen. The hook aborts that wait once
 // another server listed in the URL responds.
 type skipFrozen struct {
+	commandHook
 	addr   string
 	listed *redisurl.Listed
 }
@@ -40,10 +41,13 @@ func (h skipFrozen) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
 	}
 }
 
+// commandHook has the other methods of a goredis.Hook that only needs ProcessHook.
+type commandHook struct{}
+
 // DialHook implements goredis.Hook.
-func (skipFrozen) DialHook(next goredis.DialHook) goredis.DialHook { return next }
+func (commandHook) DialHook(next goredis.DialHook) goredis.DialHook { return next }
 
 // ProcessPipelineHook implements goredis.Hook.
-func (skipFrozen) ProcessPipelineHook(next goredis.ProcessPipelineHook) goredis.ProcessPipelineHook {
+func (commandHook) ProcessPipelineHook(next goredis.ProcessPipelineHook) goredis.ProcessPipelineHook {
 	return next
 }

@@ -309,7 +309,7 @@ func TestALateRequestGrantsNothing(t *testing.T) {
 func TestAPoolThatIsTakenEndsTheLeaseInTime(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMiniredis(t)
-		rdb, _ := overWire(t, m, goredis.Options{PoolSize: 1, MaxActiveConns: 1})
+		rdb, _ := overWire(t, m, goredis.Options{PoolSize: 1, MaxActiveConns: 1, PipelinePoolSize: -1})
 		c := newLocks(t, adapter.New(rdb), &pawl.Options{TTL: 5 * time.Second})
 		other := newLocks(t, adapter.New(dialMiniredis(t, m.Dial)), nil)
 		lease := lockOf(t, c.Mutex("k"))

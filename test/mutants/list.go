@@ -70,6 +70,7 @@ func mutants() []mutant {
 		rejoinMutants(),
 		serviceMutants(),
 		burstMutants(),
+		congestionMutants(),
 		stallMutants(),
 		connectionMutants(),
 		outageMutants(),

@@ -1,0 +1,80 @@
+package goredis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/pawlock/pawl/internal/gather"
+)
+
+// newGatherer returns the Gatherer that batches n's requests into pipelines. A request that is not
+// batched uses its own connection.
+func (n *node) newGatherer() *gather.Gatherer[*goredis.Cmd] {
+	pools := &congestion{server: n.single}
+	return &gather.Gatherer[*goredis.Cmd]{
+		Congested: pools.congested,
+		One:       func(ctx context.Context, cmd *goredis.Cmd) { _ = n.timely(ctx).Process(ctx, once{cmd}) },
+		Many: func(ctx context.Context, cmds []*goredis.Cmd) {
+			pipeline := n.timely(ctx).Pipeline()
+			for _, cmd := range cmds {
+				_ = pipeline.Process(ctx, once{cmd}) // Exec sends it
+			}
+			began := time.Now()
+			_, err := pipeline.Exec(ctx)
+			if err == nil {
+				pools.answered(began)
+			}
+			for _, cmd := range cmds {
+				if err != nil && cmd.Err() == nil && cmd.Val() == nil {
+					cmd.SetErr(err) // a hook or the handshake failed the whole pipeline, and only Exec returned the error
+				}
+			}
+		},
+	}
+}
+
+// A batchable is a script for a cluster that may use any connection, unlike those of a [conn].
+type batchable struct{ once }
+
+// batchScripts is a hook on the client of one cluster node, which sends its scripts in batches. The
+// cluster client above it still routes and redirects each script separately, so a frozen master
+// delays only its own keys.
+type batchScripts struct {
+	commandHook
+	gatherer *gather.Gatherer[*goredis.Cmd]
+}
+
+func newBatchScripts(master *goredis.Client) batchScripts {
+	return batchScripts{gatherer: NewNode(master).(*node).gatherer}
+}
+
+// ProcessHook implements goredis.Hook.
+func (h batchScripts) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
+	return func(ctx context.Context, cmd goredis.Cmder) error {
+		script, ok := cmd.(batchable)
+		if !ok {
+			return next(ctx, cmd)
+		}
+		own := goredis.NewCmd(ctx, cmd.Args()...) // a copy, because the reply may arrive after this hook has returned
+		if h.gatherer.Do(ctx, own) != nil {
+			return unanswered(ctx)
+		}
+		script.SetVal(own.Val())
+		return own.Err()
+	}
+}
+
+// unanswered returns the error of a script whose ctx was done before its batch. It is not the
+// context's cause, which may be the error of another request, such as MOVED, and would then claim
+// that this script has not run. A deadline is also reported as an I/O timeout, for [node.nameSilent].
+func unanswered(ctx context.Context) error {
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return fmt.Errorf("%w: %w", ctx.Err(), os.ErrDeadlineExceeded)
+	}
+	return ctx.Err()
+}
