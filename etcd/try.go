@@ -22,6 +22,9 @@ const (
 	stallReads = 8
 
 	maxTryPause = 250 * time.Millisecond
+
+	// A queue of up to shortQueue waiters never counts as an overload, however slow the store is.
+	shortQueue = 3
 )
 
 // A tryWait is the state of a try that waits for the shares ahead of it.
@@ -58,6 +61,8 @@ func (a *attempt) awaitShares(ctx context.Context, l *line, own *entry) error {
 	switch {
 	case stalled >= max(trywait.Limit(ctx, w.began, a.stallTime), stallReads*w.slowestRead):
 		return nil
+	case own == nil && a.overloaded(len(waiters), took):
+		return nil
 	case own == nil && waiters[len(waiters)-1].create > w.revision:
 		// Later claims are passing the try, and could do so until its timeout. It joins only now,
 		// because queued claims are granted more slowly: if each try joined behind the previous one,
@@ -75,6 +80,13 @@ func (a *attempt) awaitShares(ctx context.Context, l *line, own *entry) error {
 		return fmt.Errorf("the key has room, but earlier requests for it are still being granted: %w", err)
 	}
 	return errChanged
+}
+
+// overloaded reports whether so many waiters take too long to grant, given the duration of a read.
+// Each grant takes several times as long as that. If tries arrive faster than the store grants them,
+// they would otherwise pile up until all of them time out, and the waiters with them.
+func (a *attempt) overloaded(waiters int, read time.Duration) bool {
+	return waiters > shortQueue && time.Duration(waiters)*read > a.stallTime/20
 }
 
 // readySince returns when this backend first saw that the lock's first waiter, which was created at

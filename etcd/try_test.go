@@ -118,6 +118,28 @@ func TestATryWaitsOnlyForSharesThatLeaveRoom(t *testing.T) {
 		first := other.enqueued(read)
 		r.tryAmong(t.Context(), try, nil, func() { other.take(first) })
 	})
+	run("a long queue on a slow store", func(r, other *rig, try driver.Claim) {
+		r.stallTime = 0
+		for range shortQueue + 1 {
+			other.enqueued(read)
+		}
+		r.tryAmong(t.Context(), try, driver.ErrHeld)
+	})
+	run("a try that has joined a long queue stays", func(r, other *rig, try driver.Claim) {
+		ahead := []driver.Claim{other.enqueued(read)}
+		r.tryAmong(t.Context(), try, nil, func() {
+			for range shortQueue + 1 {
+				ahead = append(ahead, other.enqueued(read))
+			}
+		}, func() {
+			r.stallTime = 0
+			other.take(ahead[0]) // so the first waiter has not stalled
+		}, func() {
+			for _, c := range ahead[1:] {
+				other.take(c)
+			}
+		})
+	})
 	run("its timeout", func(r, other *rig, try driver.Claim) {
 		other.enqueued(read)
 		ctx, cancel := context.WithCancel(t.Context())

@@ -2,6 +2,7 @@ package zookeeper
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
@@ -58,6 +59,9 @@ func (a *attempt) blockedTry(l *line, i int) tryAction {
 		}
 		return tryReject
 	}
+	if a.overloaded(l, i, first) {
+		return tryReject
+	}
 	if w.began.IsZero() {
 		w.began = time.Now()
 	}
@@ -83,6 +87,18 @@ func (a *attempt) blockedTry(l *line, i int) tryAction {
 	}
 	a.awaitChange(ctx, l, ahead)
 	return tryReread
+}
+
+// overloaded reports whether the store is falling behind with the waiters from first to position i.
+// Further tries would then pile up until all of them time out, and the waiters with them.
+//
+// A long queue alone may be a burst, and an old one may only have waited for a writer.
+func (a *attempt) overloaded(l *line, i int, first *entry) bool {
+	newest := l.entries[min(i, len(l.entries)-1)]
+	old := time.Duration(newest.stat.Ctime-first.stat.Ctime)*time.Millisecond > a.stallTime/4
+	waiters := i - slices.Index(l.entries, first) + l.skipped
+	long := time.Duration(waiters)*time.Since(a.tryWait.readSent) > a.stallTime/8 // each grant needs a read
+	return old && long
 }
 
 // readySince returns when this session first saw that the key's first waiter, whose node is at path,

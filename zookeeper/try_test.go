@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
 func sized(c driver.Claim, size [2]int) driver.Claim {
@@ -55,6 +56,7 @@ func TestATryWaitsOnlyForSharesThatLeaveRoom(t *testing.T) {
 		"a writer deep in the queue":  behind(tryReject, read, slices.Concat(many, [][2]int{write, read})...),
 		"an exclusive try":            behind(tryReject, write, read),
 		"a try that will leave": func(t *testing.T, r, other *rig, key string) {
+			r.stallTime = time.Hour
 			other.joined(other.share(key))
 			other.joined(other.try(key))
 			r.decides(key, read, tryEnqueue)
@@ -70,6 +72,7 @@ func TestATryWaitsOnlyForSharesThatLeaveRoom(t *testing.T) {
 			r.take(sized(r.try(key), read))
 		},
 		"a dead waiter": func(t *testing.T, r, other *rig, key string) {
+			r.stallTime = 30 * time.Minute
 			dead := other.share(key)
 			_, path := other.joined(dead)
 			other.joined(other.share(key))
@@ -115,4 +118,37 @@ func TestATryWaitsOnlyForSharesThatLeaveRoom(t *testing.T) {
 			}
 		},
 	})
+}
+
+func TestATryIsRejectedBehindAQueueThatIsBothOldAndLong(t *testing.T) {
+	const ms = time.Millisecond
+	for name, row := range map[string]struct {
+		holders, waiters, unread int
+		apart, read              time.Duration // between two arrivals; of the last read
+		want                     tryAction
+	}{
+		"an overload":                      {0, 7, 0, 100 * ms, 40 * ms, tryReject},
+		"an overload that was partly read": {0, 2, 5, 600 * ms, 40 * ms, tryReject},
+		"a burst":                          {0, 30, 0, ms, 40 * ms, tryEnqueue},
+		"a few readers after a writer":     {0, 6, 0, time.Minute, 40 * ms, tryEnqueue},
+		"many readers on a fast store":     {0, 30, 0, time.Minute, 2 * ms, tryEnqueue},
+		"many holders":                     {30, 2, 0, time.Minute, 40 * ms, tryEnqueue},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l := &line{key: "k", skipped: row.unread}
+			for i := range row.holders + row.waiters {
+				e := &entry{data: data{Weight: 1, Capacity: 100}, path: "/node"}
+				e.stat.Ctime = int64(i) * row.apart.Milliseconds()
+				if i < row.holders {
+					e.Token = 1
+				}
+				l.entries = append(l.entries, e)
+			}
+			a := &attempt{backend: &backend{stallTime: stallTime}, ctx: t.Context(), c: driver.Claim{Weight: 1, Capacity: 100}}
+			a.tryWait.readSent = time.Now().Add(-row.read)
+			if got := a.blockedTry(l, len(l.entries)); got != row.want {
+				t.Errorf("%s: got the action %d, want %d", name, got, row.want)
+			}
+		})
+	}
 }
