@@ -9,23 +9,32 @@ import { responseTimeout } from "./timers.js";
 const PAUSE = 2000;
 const TURNS = 8; // A blocked event loop must not use up a pause.
 
+const watched = new WeakMap<Server, Promise<unknown>>(); // the acquire of each client that may query the store and warn
+
 /**
  * Returns the result of acquire, and warns once if that takes long while one of the enclosing leases holds key.
  *
  * An outage also makes a reader wait. So it queries the store after a pause, and warns only if the wait outlasts the
- * response by another pause.
+ * response by another pause. One writer can block hundreds of readers, so only one wait of a client does this. When that
+ * wait ends, another takes over.
  */
 export async function watchNestedRead<T>(server: Server, key: string, enclosing: RenewedLease[], acquire: Promise<T>): Promise<T> {
   let ended = false;
   let stopTimer: (() => void) | undefined;
+  const stepAside = (): void => {
+    if (watched.get(server) === acquire) watched.delete(server);
+  };
   const afterPause = (step: () => void): void => {
     if (ended) return;
     stopTimer = responseTimeout(() => {
       if (enclosing.some((lease) => lease.holdIn(server.store))) step();
+      else stepAside();
     }, PAUSE, { turns: TURNS, ref: false });
   };
   const queryStore = (): void => {
-    server.post("lock", key, undefined, PAUSE).then(() => afterPause(() => warn(key)), () => afterPause(queryStore));
+    if (!watched.has(server)) watched.set(server, acquire);
+    if (watched.get(server) !== acquire) afterPause(queryStore);
+    else server.post("lock", key, undefined, PAUSE).then(() => afterPause(() => warn(key)), () => afterPause(queryStore));
   };
   afterPause(queryStore);
   try {
@@ -33,6 +42,7 @@ export async function watchNestedRead<T>(server: Server, key: string, enclosing:
   } finally {
     ended = true;
     stopTimer?.();
+    stepAside();
   }
 }
 

@@ -58,6 +58,13 @@ const read = (client) => client.readLock("k").run(nothing);
 for (const [name, pauses, failures, want, inner] of [
   ["a long wait", 5, 0, 1, read],
   ["a multi", 5, 0, 1, (client) => client.multi([client.mutex("a"), client.readLock("k")]).run(nothing)],
+  ["a crowd", 5, 0, 1, (client) => Promise.all([read(client), read(client), read(client)])],
+  ["a crowd whose first wait ends after its warning", 6, 0, 2, (client) => {
+    const stop = new globalThis.AbortController();
+    process.emitWarning.mock.mockImplementation(() => stop.abort());
+    const first = async () => await client.readLock("k", { signal: stop.signal }).run(nothing).catch(nothing);
+    return Promise.all([first(), read(client), read(client)]);
+  }],
   ["a short wait", 1, 0, 0, read],
   ["an outage", 4, 3, 0, read],
   ["a long wait after an outage", 5, 3, 1, read],

@@ -48,6 +48,19 @@ class NestedRead(Stage):
         self.assertEqual(len(self.warnings), 4)
         self.assertRegex(self.warnings[0], "read lock 'k' is nested.*Use the enclosing block's lease")
 
+    def test_one_wait_of_a_crowd_warns_and_another_takes_over(self):
+        self.delay(5)
+        crowd = [NestedReadWarning(mock.Mock(), self.client._keeper, "k", lambda: True) for _ in range(9)]
+        for wait in crowd:
+            wait.__enter__()
+        for want in 1, 2:
+            self.assertEqual(len(self.checks()), 1)  # Each would start a thread.
+            self.lock.acquire().release()
+            crowd.pop().__exit__()  # The end of another wait does not repeat the warning.
+            self.lock.acquire().release()
+            self.assertEqual(len(self.warnings), want)
+            crowd.pop(0).__exit__()
+
     def test_a_short_wait_is_silent_and_leaves_no_timer(self):
         self.delay(1)
         with self.lock, self.lock:

@@ -27,6 +27,10 @@ class Renewable(Protocol):
     def _close(self) -> None: ...
 
 
+class NestedRead(Protocol):
+    def watch(self) -> None: ...
+
+
 class Keeper:
     """Deadlines have their own timers, so that a crowd of renewals delays no loss."""
 
@@ -34,6 +38,7 @@ class Keeper:
         self.pid, self.deadlines, self.renewals = os.getpid(), Timers(), ParallelTimers()
         self.default_label = f"{socket.gethostname()}:{self.pid}"
         self.closed = False
+        self.nested_reads: list[NestedRead] = []  # in order of arrival; only the first may warn
         # A lock moves through these sets in this order, and joins the next before it leaves the last.
         # close reads them in the same order, so it misses none.
         self.waits: set[Waiting] = set()

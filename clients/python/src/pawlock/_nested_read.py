@@ -7,6 +7,7 @@ That is no DeadlockError, because the writer may give up.
 import logging
 import os
 from collections.abc import Callable
+from contextlib import suppress
 
 from . import _clock
 from ._errors import PawlError
@@ -21,27 +22,48 @@ class NestedReadWarning:
 
     An outage also makes a reader wait. So it queries the store after a pause, and warns only if the wait
     outlasts the response by another pause. Its timers need neither the caller's thread nor an event loop.
+
+    One writer can block hundreds of readers, and each timer that fires starts a thread. Therefore only a
+    client's oldest wait has a timer. When that wait ends, the next takes over.
     """
 
     def __init__(self, server: Server, keeper: Keeper, key: str, is_enclosed: Callable[[], bool]) -> None:
         self._server, self._keeper, self._key, self._is_enclosed = server, keeper, key, is_enclosed
-        self._store_responds = self._ended = False
+        self._store_responds = self._ended = self._watching = False
 
     def __enter__(self) -> None:
-        self._store_responds = self._ended = False  # A multi enters again when it starts over.
-        self._schedule()
+        # A multi enters again when it starts over.
+        self._store_responds = self._ended = self._watching = False
+        self._keeper.nested_reads.append(self)
+        self._watch_oldest()
 
     def __exit__(self, *_: object) -> None:
         self._ended = True
         if self._keeper.pid == os.getpid():  # In a forked child, the timers' mutex may be locked for ever.
-            self._keeper.renewals.remove(self._check)
+            self._stop()
+
+    def watch(self) -> None:
+        if not self._watching:
+            self._watching = True
+            self._schedule()
+
+    def _watch_oldest(self) -> None:
+        # This needs no mutex: the slice is atomic, and if that wait ends meanwhile, its check stops it again.
+        for oldest in self._keeper.nested_reads[:1]:
+            oldest.watch()
+
+    def _stop(self) -> None:
+        with suppress(ValueError):  # Both the timer and the caller can stop a wait.
+            self._keeper.nested_reads.remove(self)
+        self._watch_oldest()
+        self._keeper.renewals.remove(self._check)
 
     def _schedule(self) -> None:
         self._keeper.renewals.set(self._check, _clock.now() + PAUSE)
 
     def _check(self) -> None:
         if self._ended or not self._is_enclosed():
-            self._keeper.renewals.remove(self._check)
+            self._stop()
         elif self._store_responds:
             self._keeper.warnings.add(self._warn)
         else:
