@@ -7,6 +7,7 @@ func doctorMutants() []mutant {
 		sentinels = "TestUnseenReplicasAndStaleSentinels"
 		standbys  = "TestUnseenPostgresStandby"
 		cluster   = "TestUnseenClusterNode"
+		slots     = "TestAClusterIsJudgedByTheMastersThatHaveSlots"
 		nats      = "TestUnseenNATSHost"
 		lifecycle = "TestUnseenS3LifecycleRules"
 	)
@@ -24,6 +25,9 @@ func doctorMutants() []mutant {
 		in("redis/quorum.go", "a Redlock node that is down", "len(up) < len(e.URL.Nodes)", "false", "TestUnseenRedlockNode"),
 		in("redis/nodes.go", "a dead Cluster replica", `strings.Contains(nodes, "slave,fail")`, "false", cluster),
 		in("redis/nodes.go", "a replaced Cluster master", `strings.Contains(nodes, "master,fail")`, "false", cluster),
+		in("redis/nodes.go", "slots: a dead owner beside an empty master", "mayLackOwner || s.among(owners)", "mayLackOwner || s.among(owners) && false", slots),
+		in("redis/exam.go", "slots: no CLUSTER INFO", "int64(len(s.slotOwners(ctx)))", "0", slots),
+		in("redis/nodes.go", "slots: an empty master has no vote", "return found", "return masters", slots),
 		in("redis/servers.go", "a Cluster master without INFO", "case hiding != nil:", "case hiding != nil && false:", "TestCluster"),
 		in("redis/exam.go", "Pub/Sub on a later Cluster master", "range masters {\n\t\te.wakeups", "range masters[:1] {\n\t\te.wakeups", "TestCluster"),
 		in("nats/hosts.go", "a NATS host that is down", "if c == nil {", "if c == nil && false {", nats),

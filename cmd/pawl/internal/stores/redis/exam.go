@@ -200,7 +200,10 @@ func (e *exam) role(ctx context.Context, s *server) {
 
 // masters returns how many servers of its cluster have keys, 0 if that is not told.
 func (s *server) masters(ctx context.Context) int64 {
-	text, _ := s.rdb.ClusterInfo(ctx).Result() // empty if it is denied
+	text, err := s.rdb.ClusterInfo(ctx).Result()
+	if err != nil {
+		return int64(len(s.slotOwners(ctx)))
+	}
 	return doctor.ParseFields(text).Number("cluster_size")
 }
 

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net"
+	"slices"
 	"strings"
 	"sync"
 
@@ -43,10 +45,12 @@ func (e *exam) reachable(ctx context.Context, servers []*server) ([]*server, err
 	if e.sharded() {
 		who, setting = "the cluster", "cluster-announce-ip"
 	}
-	size := up[0].masters(ctx) // a master that was replaced has no slots, and is not counted
+	owners := up[0].slotOwners(ctx) // a master that was replaced is not among them
+	size := up[0].masters(ctx)
+	mayLackOwner := size == 0 || masters < size // in case the addresses can't be compared
 	for i, s := range servers {
 		status, cost := doctor.Warn, ""
-		if !s.replica && (size == 0 || masters < size) {
+		if mayOwnSlots := mayLackOwner || s.among(owners); !s.replica && mayOwnSlots {
 			status, cost = doctor.Fail, ", and neither can its locks"
 		}
 		if !letIn(errs[i]) && !e.setupDenied(e.URL, s.name, errs[i]) {
@@ -55,6 +59,37 @@ func (e *exam) reachable(ctx context.Context, servers []*server) ([]*server, err
 		}
 	}
 	return up, nil
+}
+
+// withSlots returns the masters that have slots. If it can't identify them all, it returns every master.
+func withSlots(ctx context.Context, servers []*server) []*server {
+	owners := servers[0].slotOwners(ctx)
+	masters := slices.DeleteFunc(slices.Clone(servers), func(s *server) bool { return s.replica })
+	found := slices.DeleteFunc(slices.Clone(masters), func(s *server) bool { return !s.among(owners) })
+	if len(owners) == 0 || len(found) < len(owners) {
+		return masters
+	}
+	return found
+}
+
+// slotOwners returns the announced addresses of the masters that have slots, or none if s does not
+// report them. The documented ACL permits CLUSTER SLOTS, but not CLUSTER INFO.
+func (s *server) slotOwners(ctx context.Context) map[string]bool {
+	owners := map[string]bool{}
+	for _, slots := range s.rdb.ClusterSlots(ctx).Val() {
+		if len(slots.Nodes) > 0 {
+			owners[slots.Nodes[0].Addr] = true
+		}
+	}
+	return owners
+}
+
+// among reports whether s has one of the announced addresses. They have no host if
+// cluster-preferred-endpoint-type is unknown-endpoint.
+func (s *server) among(addresses map[string]bool) bool {
+	address := s.rdb.Options().NodeAddress
+	_, port, _ := net.SplitHostPort(address)
+	return addresses[address] || addresses[":"+port]
 }
 
 // innermost returns the first cause of err.

@@ -152,10 +152,7 @@ func (e *exam) clusterFailover(ctx context.Context, servers []*server) {
 	var alone []string
 	var hiding *server
 	masters := 0
-	for _, s := range servers {
-		if s.replica {
-			continue
-		}
+	for _, s := range withSlots(ctx, servers) { // an empty master has no vote, and needs no replica
 		masters++
 		if s.info == nil {
 			hiding = s
