@@ -93,7 +93,7 @@ func (f *claimFlags) request(cmd *cobra.Command, key string, about who.Label) (r
 			Keys: keys, Shared: f.shared, Slots: f.slots, Wait: f.wait, NoWait: f.noWait,
 			Options: pawl.Options{TTL: f.ttl, Label: label.String()},
 		},
-		conflict: f.conflict, require: f.require,
+		conflict: f.conflict, require: f.require, askedToWait: changed("wait") && f.wait > 0,
 	}, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/cmd/pawl/internal/waiting"
 )
@@ -28,6 +29,8 @@ type request struct {
 	conflict int      // exit code for busy
 	require  []string // promises, of which the store has to keep all
 	purpose  string   // ends the message of an outage: what was not done
+
+	askedToWait bool // the user has set --wait, and not to 0
 }
 
 // acquire gets the locks that r asks for, or returns a *failure. A stop signal ends the
@@ -41,6 +44,10 @@ func (p *program) acquire(s *store, r request, signals <-chan os.Signal) (*lease
 	}
 	if !p.quiet && (r.conflict != exitOK || p.verbose) {
 		r.Note, r.Verbose, r.Suggest = p.note, p.verbose, p.suggest
+	}
+	// A failover looks like a master whose announced address is wrong, which must fail quickly by default.
+	if r.askedToWait {
+		r.MayFailOver = open.StoreOf(s.target).MayFailOver
 	}
 	all, ttl, err := waiting.Acquire(s.Backend, s.target, r.Request, signals)
 	var stop waiting.Stopped

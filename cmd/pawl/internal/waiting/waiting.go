@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pawlock/pawl"
@@ -31,6 +32,9 @@ const (
 	// firstLook is when a store that has not answered is looked at: its URL may be wrong.
 	firstLook = 250 * time.Millisecond
 
+	// failoverLook is when a store that has not answered is checked for a failover.
+	failoverLook = time.Second
+
 	// lookTimeout bounds a look at the store that only makes a message better.
 	lookTimeout = time.Second
 )
@@ -44,6 +48,10 @@ type Request struct {
 	Every   time.Duration // the period in which there is one run at most, 0 if there is none
 	NoWait  bool          // --no-wait was said, rather than --wait 0
 	Options pawl.Options
+
+	// MayFailOver, if set, is asked about a store that has never responded. If it reports true, the
+	// wait continues as in any other outage.
+	MayFailOver func(context.Context, *storeurl.URL) bool
 
 	Note    func(format string, args ...any) // tells of the waiting; nil for silence
 	Verbose bool                             // also tell of a lock that came at once
@@ -100,7 +108,7 @@ func Acquire(b driver.Backend, u *storeurl.URL, r Request, signals <-chan os.Sig
 	var teller sync.WaitGroup
 	teller.Go(func() { told = tellWaiting(wait, s, r, began) })
 	var watcher sync.WaitGroup
-	watcher.Go(func() { watch(wait, s, r.storeWait(), signals, cancel) })
+	watcher.Go(func() { watch(wait, s, r, signals, cancel) })
 
 	all, err := take(wait, client, r)
 	cause := context.Cause(ctx)
@@ -144,14 +152,23 @@ func closeSoon(c *pawl.Client, s *store) {
 }
 
 // watch ends the waiting at a stop signal, or when the store has never
-// answered within limit.
-func watch(ctx context.Context, s *store, limit time.Duration, signals <-chan os.Signal, cancel context.CancelCauseFunc) {
-	reach := time.NewTimer(limit)
+// answered within r.storeWait(), unless a failover may be the reason.
+func watch(ctx context.Context, s *store, r Request, signals <-chan os.Signal, cancel context.CancelCauseFunc) {
+	reach := time.NewTimer(r.storeWait())
 	defer reach.Stop()
 	look := time.NewTimer(firstLook)
 	defer look.Stop()
 	read := time.AfterFunc(fault.Patience/2, func() { s.read(ctx) })
 	defer read.Stop()
+	var mayFailOver atomic.Bool
+	ask := time.AfterFunc(failoverLook, func() {
+		if r.MayFailOver != nil && !s.seen().answered {
+			ctx, cancel := context.WithTimeout(ctx, r.storeWait())
+			defer cancel()
+			mayFailOver.Store(r.MayFailOver(ctx, s.target))
+		}
+	})
+	defer ask.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -170,7 +187,7 @@ func watch(ctx context.Context, s *store, limit time.Duration, signals <-chan os
 				return
 			}
 		case <-reach.C:
-			if !s.seen().answered {
+			if !s.seen().answered && !mayFailOver.Load() {
 				cancel(errUnreachable)
 				return
 			}

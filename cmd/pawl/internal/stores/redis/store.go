@@ -25,8 +25,8 @@ func Store() doctor.Store {
 	}
 	return doctor.Store{
 		Opener: o, Checks: checks(), Run: examine, ProbeEach: doctor.Seeds, Greeting: "PING\r\n",
-		Forgets: "quarantine",
-		Full:    struct{ Words, Setting string }{"max number of clients", "maxclients"},
+		Forgets: "quarantine", MayFailOver: discoveryResponds,
+		Full: struct{ Words, Setting string }{"max number of clients", "maxclients"},
 		Denials: map[string]string{
 			"NOAUTH":    "put the password in a file, and pass that file with --password-file or PAWL_PASSWORD_FILE",
 			"WRONGPASS": wrongPasswordAdvice, "ERR invalid password": wrongPasswordAdvice,
