@@ -139,6 +139,10 @@ func pauseFor(c driver.Claim, h *driver.HeldError, listening bool, waiting int64
 	if h.Left >= 0 && h.Place <= 2 {
 		pause = min(pause, h.Left+time.Millisecond) // add a millisecond, because the server rounds the remaining time down
 	}
+	// One request removes a limited number of expired claims. The script reports 0 if more remain.
+	if h.Left == 0 {
+		pause = time.Millisecond
+	}
 	// A crashed process can leave many consecutive waiters in the queue. The server notifies or
 	// removes them only while it handles a request, so live waiters must poll.
 	switch keyIsFree := !h.Holder.Held && h.Holder.ID != ""; {

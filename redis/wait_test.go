@@ -28,7 +28,7 @@ func TestPauseIsShortForThoseWhomNobodyCalls(t *testing.T) {
 		{claim, driver.HeldError{Holder: holder, Place: 2, Left: 9 * ms}, false, 1, 10 * ms}, // so may the first in the queue
 		{claim, driver.HeldError{Place: 2, Left: sec}, false, 1, 1001 * ms},                  // the first was called, and may have died
 		{claim, driver.HeldError{Place: 3, Left: sec}, false, 1, 5 * sec},
-		{claim, driver.HeldError{Holder: holder, Place: 1}, false, 1, ms}, // the store has more to tidy up
+		{claim, driver.HeldError{Holder: holder, Place: 9}, false, 1, ms}, // the store has more to tidy up
 		{claim, driver.HeldError{Holder: foreign, Place: 1, Left: 9 * sec}, false, 1, 400 * ms},
 		{claim, driver.HeldError{Holder: foreign, Place: 1, Left: -1}, false, 200, 400 * ms},
 		{claim, driver.HeldError{Holder: foreign, Place: 1, Left: 9 * sec}, false, 1000, 2 * sec},
@@ -36,7 +36,7 @@ func TestPauseIsShortForThoseWhomNobodyCalls(t *testing.T) {
 		{claim, driver.HeldError{Holder: foreign, Place: 2, Left: 9 * sec}, false, 1, 5 * sec}, // the first will be told, and calls
 		{claim, driver.HeldError{Holder: holder, Place: 9, Left: 9 * sec}, true, 1, 400 * ms},
 		{claim, driver.HeldError{Holder: holder, Place: 9, Left: 9 * sec}, true, 1000, 2 * sec},
-		{driver.Claim{TTL: 600 * ms, Queue: true}, driver.HeldError{Holder: holder, Place: 10}, false, 10_000, 200 * ms}, // or it loses its place
+		{driver.Claim{TTL: 600 * ms, Queue: true}, driver.HeldError{Holder: holder, Place: 10, Left: sec}, false, 10_000, 200 * ms}, // or it loses its place
 		{driver.Claim{TTL: 600 * ms}, driver.HeldError{Holder: holder, Left: sec}, true, 1, 400 * ms},
 	} {
 		if got := redis.PauseFor(test.c, &test.h, !test.deaf, test.waiting); got != test.want {

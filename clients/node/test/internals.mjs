@@ -22,3 +22,4 @@ export const { acquireAll } = load("./multi.js");
 export const { decode } = load("./protocol.js");
 export const { Line } = load("./memory/line.js");
 export const { MemoryStore } = load("./memory/store.js");
+export const { Alarm, Wakeups } = load("./redis/wakeups.js");

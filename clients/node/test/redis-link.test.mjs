@@ -1,8 +1,8 @@
-// The idle timeout of a Redis connection, on a virtual clock.
+// The idle timeout of a Redis connection and the pause of a waiter, on a virtual clock.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Link, packageTimers } from "./internals.mjs";
+import { Alarm, Link, packageTimers, Wakeups } from "./internals.mjs";
 import { stage } from "./stage.mjs";
 
 test("a connection closes 30 seconds after its last request", async (t) => {
@@ -16,4 +16,14 @@ test("a connection closes 30 seconds after its last request", async (t) => {
   }
   await s.pass(60_000);
   assert.deepEqual(closedAt, [90_000]);
+});
+
+test("a waiter far from the front retries immediately only while expired claims remain", async (t) => {
+  const s = stage(t);
+  const woken = [];
+  for (const left_ms of [-1, 0, 1]) {
+    void new Wakeups({ dialSubscriber() {} }).wait(new Alarm(), { place: 1000, holder: { left_ms } }, 60_000).then(() => woken.push(left_ms));
+  }
+  await s.pass(100);
+  assert.deepEqual(woken, [0]);
 });

@@ -82,6 +82,7 @@ export class Wakeups {
     let pause = unwoken ? Math.min(Math.max(POLL, sharedPause), MAX_POLL) : MAX_POLL;
     // A holder that has died wakes nobody, nor does the first waiter.
     if (holder.left_ms >= 0 && place <= 2) pause = Math.min(pause, holder.left_ms + 1);
+    if (holder.left_ms === 0) pause = 1; // The script has more expired claims to remove.
     // A process that dies can leave many waiters in a row, and only a request removes them.
     if (keyIsFree && place <= FAR_FROM_FRONT) pause = Math.min(pause, Math.max(place <= NEAR_FRONT ? CALL_TIME + 1 : 2 * CALL_TIME, sharedPause));
     return pause;
