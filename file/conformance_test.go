@@ -75,7 +75,7 @@ func onDisk(t testing.TB) string { return t.TempDir() }
 func inMemory(t testing.TB) string {
 	dir, err := os.MkdirTemp("/dev/shm", "pawl")
 	if err != nil {
-		t.Skipf("needs a tmpfs: %v", err)
+		t.Skip("needs a tmpfs in /dev/shm")
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	return dir

@@ -336,7 +336,7 @@ func (c *check) subscribing(ctx context.Context, k keys) error {
 	if err != nil && failure.Code(err) == "" {
 		return fmt.Errorf("subscribe: %w", err)
 	}
-	if err != nil {
+	if err != nil && failure.Code(err) != "OOM" { // a full Redis 8.8 also rejects SUBSCRIBE, and is already reported
 		c.find(Risk, "wakeups", "grant the user +subscribe and the channels listed in docs/stores/redis.md", "waiters are not notified, and must poll: subscribing failed (%v)", err)
 	}
 	return nil

@@ -79,6 +79,27 @@ func TestNpmInstallsFromAGitURL(t *testing.T) {
 	output(t, withoutBinary(inApp("node", "-e", `new (require("pawlock").Client)("mem://").mutex("k").run(() => {})`)))
 }
 
+// New major versions of npm block more by default. The settings are those of a hardened production build.
+func TestTheNewestNpmRunsTheFirstInstallCommands(t *testing.T) {
+	t.Parallel()
+	testserver.SkipInGate(t)
+	cmd := exec.CommandContext(t.Context(), "bash", "-ec", `npm install --prefix newest npm@latest
+		PATH=$PWD/newest/node_modules/.bin:$PATH
+		npm --version
+		git clone -q "$0" pawl; mkdir app; cd app; echo {} >package.json
+		export npm_config_prefer_offline=true npm_config_ignore_scripts=true NODE_ENV=production
+		`+blocks(t, "start/node.md", "sh", "")[0]+`
+		rm -rf ../pawl; npm ci
+		node -e 'new (require("pawlock").MemoryClient)().mutex("k").run(() => console.log("locked"))'`, gitRepository(t))
+	path := filepath.Dir(testserver.Conda(t, "node-newest", "node")) + ":" + os.Getenv("PATH")
+	cmd.Dir, cmd.Env = t.TempDir(), append(os.Environ(), "PATH="+path, "npm_config_audit=false", "npm_config_update_notifier=false")
+	out := output(t, cmd)
+	t.Log(out)
+	if !strings.HasSuffix(out, "\nlocked\n") {
+		t.Error("the installed package did not lock")
+	}
+}
+
 func TestPipInstallsFromAGitURL(t *testing.T) {
 	t.Parallel()
 	install := change(t, blocks(t, "start/python.md", "sh", `python3 -m pip install "git`)[0], documentedRepository, gitRepository(t))

@@ -59,6 +59,8 @@ func mutants() []mutant {
 		backoffMutants(),
 		fileMutants(),
 		hintMutants(),
+		waitingMutants(),
+		nodeRuntimeMutants(),
 		doctorMutants(),
 		packageFenceMutants(),
 		pythonTransactionMutants(),

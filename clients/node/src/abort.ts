@@ -15,3 +15,9 @@ export function onAbort(signal: AbortSignal, call: () => void): () => void {
     if (calls.size === 0) signal.removeEventListener("abort", listener);
   };
 }
+
+/** Aborts a signal that has our own `aborted`. Deno reads that first, and would notify nobody if it is true already. */
+export function abortOverridden(controller: AbortController, reason: unknown): void {
+  Reflect.deleteProperty(controller.signal, "aborted");
+  controller.abort(reason);
+}

@@ -1,3 +1,4 @@
+import { abortOverridden } from "./abort.js";
 import { Cancellation } from "./cancellation.js";
 import { clamp, jitter, stopwatch, type Stopwatch } from "./clock.js";
 import { LockLostError, UnavailableError } from "./errors.js";
@@ -198,7 +199,7 @@ export class RenewedLease implements Lease {
     // The expiry timer can't fire while the caller's code blocks the event loop, so aborted and throwIfAborted check the
     // lease's deadline themselves.
     Object.defineProperties(this.#lost.signal, {
-      aborted: { get: () => this.#loss() !== undefined },
+      aborted: { configurable: true, get: () => this.#loss() !== undefined },
       throwIfAborted: { value: () => this.#throwIfLost() },
     });
     return this.#lost;
@@ -333,7 +334,7 @@ export class RenewedLease implements Lease {
     this.#lossReason = reason;
     this.#forget();
     this.#renewals.abort();
-    this.#lossController().abort(this.#error);
+    abortOverridden(this.#lossController(), this.#error);
     this.#reportLoss();
   }
 }

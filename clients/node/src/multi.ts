@@ -1,3 +1,4 @@
+import { abortOverridden } from "./abort.js";
 import { stopwatch } from "./clock.js";
 import { LockLostError } from "./errors.js";
 import type { RenewedLease } from "./lease.js";
@@ -36,9 +37,9 @@ export class Leases implements MultiLease {
   constructor(readonly leases: readonly RenewedLease[]) {
     this.#byKey = new Map(leases.map((lease) => [lease.key, lease]));
     const lost = new AbortController();
-    for (const { signal } of leases) signal.addEventListener("abort", () => lost.abort(signal.reason));
+    for (const { signal } of leases) signal.addEventListener("abort", () => abortOverridden(lost, signal.reason));
     this.signal = Object.defineProperties(lost.signal, { // As the signal of a lease, it reads the clock.
-      aborted: { get: () => leases.some(({ signal }) => signal.aborted) },
+      aborted: { configurable: true, get: () => leases.some(({ signal }) => signal.aborted) },
       throwIfAborted: { value: () => leases.forEach(({ signal }) => signal.throwIfAborted()) },
     });
   }

@@ -16,6 +16,18 @@ function testClient(name, play) {
 
 const nothing = () => {};
 
+testClient("an error of the work has the same stack in each run", async (_, lock) => {
+  const stacks = new Set();
+  for (const nests of [false, false, true]) {
+    await lock.run(async () => {
+      if (nests) await assert.rejects(lock.acquire({ waitMs: 60_000 }), /an enclosing run/);
+      await null;
+      throw new Error("failed");
+    }).catch(({ stack }) => stacks.add(stack.replace(/.*node:internal.*\n?/g, "")));
+  }
+  assert.equal(stacks.size, 1);
+});
+
 testClient("a store of its own, locked, and the holder", async (client, lock) => {
   const [other, { token }] = [new MemoryClient(), await client.occupy("k")];
   await other.mutex("k").run(() => assert.rejects(lock.run(nothing, { waitMs: 50 }), (error) => {
@@ -113,4 +125,18 @@ testClient("a damaged handle is refused, and not shown", async (client, lock) =>
   for (const text of [null, `${handle},${handle}`, ...[...handle].map((_, i) => handle.slice(0, i))]) {
     await assert.rejects(client.resume(text), (error) => error instanceof TypeError && !error.message.includes("pawl1"));
   }
+});
+
+test("a loss fires the abort event if abort reads aborted first, as in Deno", async (t) => {
+  const [client, { prototype }] = [new MemoryClient(), globalThis.AbortController];
+  const { abort } = prototype;
+  t.mock.method(prototype, "abort", function (reason) {
+    if (!this.signal.aborted) abort.call(this, reason);
+  });
+  const listener = t.mock.fn();
+  await assert.rejects(client.multi([client.mutex("a"), client.mutex("b")]).run(({ signal }) => {
+    signal.addEventListener("abort", listener);
+    return client.lose("a");
+  }), LockLostError);
+  assert.equal(listener.mock.callCount(), 1);
 });
