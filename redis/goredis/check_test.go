@@ -294,3 +294,12 @@ func TestCheckOfNoServer(t *testing.T) {
 		t.Errorf("Check without a node: got %v, want ErrInvalid", err)
 	}
 }
+
+// Redis 8.8 also rejects SUBSCRIBE when it is full, which is no missing permission.
+func TestCheckReportsAFullRedis8Once(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{Version: "8"})
+	s.Do("CONFIG", "SET", "maxmemory", "1")
+	if got, all := checked(t, dial(t, s.Addr), nil); !slices.Contains(got, "fault refuses") || slices.Contains(got, "risk wakeups") {
+		t.Errorf("got %+v, want a rejection, and no advice about wake-ups", all)
+	}
+}
