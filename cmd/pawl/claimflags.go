@@ -41,7 +41,7 @@ func (f *claimFlags) add(cmd *cobra.Command) {
 	flags.IntVarP(&f.conflict, "conflict-exit-code", "E", exitBusy, "exit `code` if the lock is held, 0 to 255; 0 also prints nothing")
 	flags.StringVar(&f.reason, "reason", "", "`text` shown to waiters")
 	flags.StringArrayVar(&f.meta, "meta", nil, "`name=value` that pawl show prints; repeatable")
-	flags.StringSliceVar(&f.require, "require", nil, "exit 78 unless the store has these `guarantees`: "+strings.Join(promises, ", "))
+	flags.StringSliceVar(&f.require, "require", nil, "exit 78 if this kind of store lacks these `guarantees`: "+strings.Join(promises, ", ")+"; to check the server's settings, use pawl doctor")
 }
 
 // request checks the flags. The label gets the details of the command from about.

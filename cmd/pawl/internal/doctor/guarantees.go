@@ -117,6 +117,9 @@ func (c Cell) atMost(limit Cell) Cell {
 	return c
 }
 
+// FairOrder explains the promise fair.
+const FairOrder = "FIFO, except for shares that fit together"
+
 // Conclude makes the table. Its first row is that of a pause. The store counts as
 // exclusive and fencing if the other rows say so. Two rows don't count: no store can help
 // a pause, and the operators are responsible for the clocks.

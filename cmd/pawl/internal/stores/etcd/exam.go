@@ -258,5 +258,5 @@ func (e *exam) etcdGuarantees(members int, old doctor.Answer) {
 			}
 		}
 	}
-	e.Conclude(table, doctor.Holds("a majority has each grant on disk before the server responds"), doctor.Holds("in order of arrival"), majority)
+	e.Conclude(table, doctor.Holds("a majority has each grant on disk before the server responds"), doctor.Holds(doctor.FairOrder), majority)
 }

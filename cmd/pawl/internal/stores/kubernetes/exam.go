@@ -246,5 +246,5 @@ func (e *exam) guarantees() {
 		{Fault: doctor.Failover, Exclusion: doctor.Holds("a majority of the etcd members has each grant"), Fencing: doctor.Holds(fenced),
 			Liveness: doctor.Cell{Answer: doctor.Unsure, Why: "Kubernetes does not report how many servers its control plane has"}},
 		{Fault: doctor.Partition, Exclusion: doctor.Holds("a minority of the etcd members can't grant locks"), Fencing: doctor.Holds(""), Liveness: doctor.Holds("for clients that reach a working API server")},
-	}, durable, doctor.Holds("in order of arrival, among pawl clients"), doctor.Cell{Answer: doctor.Unsure, Why: "Kubernetes does not report how many members its etcd has: ask the cluster's operator"})
+	}, durable, doctor.Holds(doctor.FairOrder+", among pawl clients"), doctor.Cell{Answer: doctor.Unsure, Why: "Kubernetes does not report how many members its etcd has: ask the cluster's operator"})
 }

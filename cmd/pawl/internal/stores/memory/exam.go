@@ -14,6 +14,6 @@ func (e *exam) memory() {
 		{Fault: doctor.Restart, Exclusion: doctor.Impossible("the locks are lost when the process exits"), Fencing: doctor.Holds("tokens start from the current time"), Liveness: doctor.Holds("")},
 		{Fault: doctor.Failover, Exclusion: doctor.Impossible(alone), Fencing: doctor.Impossible(alone), Liveness: doctor.Impossible(alone)},
 		{Fault: doctor.Partition, Exclusion: doctor.Impossible(alone), Fencing: doctor.Impossible(alone), Liveness: doctor.Impossible(alone)},
-	}, doctor.Breaks("the locks are lost when the process exits"), doctor.Holds("in order of arrival"), doctor.Breaks("one process decides"))
+	}, doctor.Breaks("the locks are lost when the process exits"), doctor.Holds(doctor.FairOrder), doctor.Breaks("one process decides"))
 	e.Report.Promises.Exclusive = doctor.Breaks("only this process sees its locks")
 }

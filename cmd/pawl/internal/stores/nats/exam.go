@@ -114,5 +114,5 @@ func (e *exam) natsGuarantees(replicas int, durable doctor.Cell) {
 		{Fault: doctor.ClockJump, Exclusion: doctor.Breaks("locks expire early if the clock steps forward"), Fencing: doctor.Holds("the last token is in the bucket"), Liveness: doctor.Holds("")},
 		{Fault: doctor.Restart, Exclusion: durable, Fencing: doctor.Holds(fenced), Liveness: doctor.Holds("when the server is back")},
 		lost, cut,
-	}, durable, doctor.Holds("in order of arrival"), majority)
+	}, durable, doctor.Holds(doctor.FairOrder), majority)
 }

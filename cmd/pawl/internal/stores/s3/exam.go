@@ -156,5 +156,5 @@ func (e *exam) guarantees() {
 		{Fault: doctor.Restart, Exclusion: swap(kept), Fencing: swap(kept), Liveness: doctor.Holds("when the server is back")},
 		{Fault: doctor.Failover, Exclusion: swap(kept + ", and no replica of the bucket takes over"), Fencing: swap(kept), Liveness: doctor.Cell{Answer: doctor.Unsure, Why: "S3 does not report how many servers store the bucket"}},
 		{Fault: doctor.Partition, Exclusion: swap("one bucket decides"), Fencing: swap(""), Liveness: doctor.Holds("for clients that reach the bucket")},
-	}, doctor.Holds(kept), doctor.Holds("in order of arrival"), doctor.Cell{Answer: doctor.Unsure, Why: "S3 does not report how many servers must agree on a write"})
+	}, doctor.Holds(kept), doctor.Holds(doctor.FairOrder), doctor.Cell{Answer: doctor.Unsure, Why: "S3 does not report how many servers must agree on a write"})
 }

@@ -236,7 +236,7 @@ func (e *exam) zooKeeperGuarantees(voters int) {
 		majority = doctor.Breaks("fewer than three voting servers can't tolerate a failure (ZOOKEEPER-ENSEMBLE)")
 		table[2] = doctor.Guarantee{Fault: doctor.Failover, Exclusion: doctor.Impossible("no server takes over"), Fencing: doctor.Impossible("no server takes over"), Liveness: majority}
 	}
-	e.Conclude(table, doctor.Holds("a majority has each grant on disk before the server responds"), doctor.Holds("in order of arrival"), majority)
+	e.Conclude(table, doctor.Holds("a majority has each grant on disk before the server responds"), doctor.Holds(doctor.FairOrder), majority)
 }
 
 type silence struct{}
