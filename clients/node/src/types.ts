@@ -209,13 +209,19 @@ export interface Lease extends AsyncDisposable {
    * `resource` names the data that the lock protects, and defaults to the key. With a synchronous driver, `fence`
    * throws synchronously, so don't await it: other calls could use the connection in the meantime.
    *
+   * `run` rejects with LockLostError even after a commit, so prefer the transaction's outcome, as this sample from
+   * docs/guides/fencing.md does.
+   *
    * @example
-   * await client.mutex("account/1").run((lease) => dataSource.transaction(async (manager) => {
+   * let outcome: Promise<void> | undefined;
+   * await client.mutex("account/1", { waitMs: 20_000 }).run((lease) => outcome = dataSource.transaction(async (manager) => {
    *   await lease.fence(manager, "postgres");
    *   const account = await manager.findOneByOrFail(Account, { id: 1 });
    *   account.balance += 10;
    *   await manager.save(account);
-   * }));
+   *   await manager.query("SELECT 1"); // on PostgreSQL, fails after a caught SQL error
+   *   lease.check();
+   * })).catch((error: unknown) => outcome ?? Promise.reject(error));
    */
   readonly fence: (transaction: Transaction, dialect: Dialect, resource?: string) => Promise<void>;
   /**

@@ -1,0 +1,107 @@
+package clients
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestTheRecipesInPythonAndNode(t *testing.T) {
+	t.Parallel()
+	recipes := func(t *testing.T, lang string) string {
+		return strings.Join(blocks(t, "guides/recipes.md", lang, ""), "\n")
+	}
+	t.Run("python", func(t *testing.T) {
+		output(t, python(t, "python-oldest", "-c", fmt.Sprintf(pythonRecipes, startOnRedis(t), recipes(t, "python"))))
+	})
+	t.Run("node", func(t *testing.T) {
+		output(t, besideIORedis(t, fmt.Sprintf(nodeRecipes, startOnRedis(t), recipes(t, "js"))))
+	})
+}
+
+const pythonRecipes = `import asyncio, faulthandler, threading, time, pawlock
+from concurrent.futures import ThreadPoolExecutor
+faulthandler.dump_traceback_later(120, exit=True)
+client = pawlock.Client(%q)
+%s
+class Cache:
+    def __init__(self): self.value, self.reads, self.computed = None, 0, 0
+    async def get(self, key):
+        self.reads += 1
+        return self.value
+    async def compute_and_store(self, key):
+        self.computed += 1
+        await asyncio.sleep(0.1)
+        self.value = "value"
+        return self.value
+
+async def stampede():
+    first, *callers = [asyncio.create_task(cached("k")) for _ in range(20)]
+    await asyncio.sleep(0)
+    first.cancel()
+    return await asyncio.gather(*callers, fill("k"))  # the last stands for another process
+
+cache = Cache()
+assert asyncio.run(stampede()) == ["value"] * 20
+assert (cache.computed, cache.reads, flights) == (1, 22, {}), vars(cache)
+
+def until(condition):
+    while not condition(): time.sleep(0.01)
+
+def work(name):
+    return lambda _: (started.append(name), finish.wait())
+
+pool, started, finish = ThreadPoolExecutor(20), [], threading.Event()
+calls = [pool.submit(capped, work("report")) for _ in range(15)]
+until(lambda: started and sum(call.done() for call in calls) >= 4)
+assert started == ["report"], started
+finish.set()
+assert [type(call.exception()) for call in calls if call.exception()] == [pawlock.LockHeldError] * 4
+
+calls, started, finish = [], [], threading.Event()
+for tenant, running in ("z", 2), ("a", 4), ("b", 5):
+    calls += [pool.submit(for_tenant, tenant, work(tenant)) for _ in range(6)]
+    until(lambda: len(started) >= running)
+    time.sleep(0.1)
+assert started == list("zzaab"), started
+finish.set()
+for call in calls: call.result()
+`
+
+const nodeRecipes = `import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
+import Redis from "ioredis";
+import { Client } from "pawlock";
+setTimeout(() => assert.fail("it hangs"), 120_000).unref();
+const client = new Client(new Redis(%q, { lazyConnect: true }));
+%s
+const times = (length, call) => Array.from({ length }, call);
+const cache = {
+  value: null, reads: 0, computed: 0,
+  async get() { this.reads++; return this.value; },
+  async computeAndStore() { this.computed++; await sleep(100); return this.value = "value"; },
+};
+const values = await Promise.all([...times(20, () => cached("k")), fill("k")]); // the last stands for another process
+assert.deepEqual([values, cache.computed, cache.reads, flights.size], [times(21, () => "value"), 1, 22, 0]);
+
+let [calls, started, finish] = [[], [], false];
+const until = async (condition) => { while (!condition()) await sleep(10); };
+const work = (name) => () => (started.push(name), until(() => finish));
+const errors = [];
+calls = times(15, () => capped(work("report")).catch(({ name }) => errors.push(name)));
+await until(() => started.length > 0 && errors.length >= 4);
+assert.deepEqual(started, ["report"]);
+finish = true;
+await Promise.all(calls);
+assert.deepEqual(errors, times(4, () => "LockHeldError"));
+
+[calls, started, finish] = [[], [], false];
+for (const [tenant, running] of [["z", 2], ["a", 4], ["b", 5]]) {
+  calls.push(...times(6, () => forTenant(tenant, work(tenant))));
+  await until(() => started.length >= running);
+  await sleep(100);
+}
+assert.deepEqual(started, [..."zzaab"]);
+finish = true;
+await Promise.all(calls);
+`
