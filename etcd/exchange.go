@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // errChanged means that the state on which a request was based has changed, so the queue must be read
@@ -56,7 +57,7 @@ func exchange[T any](ctx context.Context, b *backend, n int, send sender[T]) (v 
 				return
 			}
 			if rest := time.Until(pauseEnd); rest > 0 {
-				pause(open, min(rest, wait)) // wake up in between, to report a connection failure
+				workers.Sleep(open, min(rest, wait)) // wake up in between, to report a connection failure
 				continue
 			}
 			if second {
@@ -74,7 +75,7 @@ func exchange[T any](ctx context.Context, b *backend, n int, send sender[T]) (v 
 			}
 			n, second = n+1, !second
 			wait = max(wait, pauseEnd.Sub(began), b.hedgeDelay(ctx, n))
-			pause(open, wait)
+			workers.Sleep(open, wait)
 		}
 	})
 	got, failure := send(open, b.connection())
@@ -87,14 +88,6 @@ func exchange[T any](ctx context.Context, b *backend, n int, send sender[T]) (v 
 		b.hedgePause.restart(time.Since(began))
 	}
 	return v, overdue.Load(), err
-}
-
-// pause returns after d, or when ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }
 
 // hedgeDelay returns how long to wait before the next duplicate, after n unanswered requests. The

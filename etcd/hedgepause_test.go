@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 func TestWhenCopiesAreSent(t *testing.T) {
@@ -58,7 +59,7 @@ func TestWhenCopiesAreSent(t *testing.T) {
 							copies, takes = append(copies, at), q.copy
 							mu.Unlock()
 						}
-						pause(ctx, takes)
+						workers.Sleep(ctx, takes)
 						return nil, ctx.Err()
 					})
 					cancel()

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // closed returns an error if the user has closed the client, which would look for a
@@ -54,7 +55,7 @@ func unreachable(ctx context.Context, b *backend) error {
 			return fmt.Errorf("%w: %w", ctx.Err(), why)
 		}
 		conn.ResetConnectBackoff()
-		pause(ctx, wait)
+		workers.Sleep(ctx, wait)
 		why = dialFailure(ctx, conn)
 	}
 	return why

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/internal/workers"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -68,7 +69,7 @@ func TestAClientConnectsOverASlowNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const slow = 15 * time.Second
 		got := timeToConnect(t, func(ctx context.Context) error {
-			pause(ctx, slow)
+			workers.Sleep(ctx, slow)
 			return ctx.Err()
 		})
 		if got != slow {
@@ -93,7 +94,7 @@ func TestDialsOverlapWhilePacketsAreDropped(t *testing.T) {
 				if time.Since(start) < test.outage {
 					<-ctx.Done()
 				}
-				if pause(ctx, test.latency); ctx.Err() != nil {
+				if workers.Sleep(ctx, test.latency); ctx.Err() != nil {
 					return nil, ctx.Err()
 				}
 				conn, _ := net.Pipe()

@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // Three operators force the same holder in the same microsecond with the same words:
@@ -48,7 +49,7 @@ func TestForcingWithoutAnAnswerIsNoLoss(t *testing.T) {
 		first := writes(req) && lost.CompareAndSwap(false, true)
 		err := send()
 		if first {
-			pause(ctx, time.Hour)
+			workers.Sleep(ctx, time.Hour)
 			return ctx.Err()
 		}
 		return err

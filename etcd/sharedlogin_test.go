@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/internal/workers"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -31,7 +32,7 @@ func TestConcurrentRequestsShareALogin(t *testing.T) {
 			err := l.intercept(ctx, "", new(pb.AuthenticateRequest), &got, nil,
 				func(ctx context.Context, _ string, _, reply any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
 					reply.(*pb.AuthenticateResponse).Token = fmt.Sprint(sent.Add(1))
-					pause(ctx, latency)
+					workers.Sleep(ctx, latency)
 					return ctx.Err()
 				})
 			if got.Token != want || (err == nil) != (want != "") {

@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // Each answer takes longer than the backend waits before it asks another member.
@@ -19,7 +20,7 @@ func TestASlowAnswerCounts(t *testing.T) {
 	b := newRig(t)
 	b.intercept(func(ctx context.Context, _, _ any, send func() error) error {
 		err := send()
-		pause(ctx, 150*time.Millisecond)
+		workers.Sleep(ctx, 150*time.Millisecond)
 		return cmp.Or(ctx.Err(), err)
 	})
 	b.hedgeDelay = func(context.Context, int) time.Duration { return 100 * time.Millisecond }

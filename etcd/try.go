@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/trywait"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // Shares are granted one at a time, in queue order. A try (a claim without Queue) can therefore be
@@ -71,7 +72,7 @@ func (a *attempt) awaitShares(ctx context.Context, l *line, own *entry) error {
 		return cmp.Or(a.enqueue(ctx, l), errChanged)
 	}
 	// Poll, because etcd can take 100 ms to start a watch. Each grant ahead takes longer than a read.
-	pause(ctx, min(time.Millisecond+time.Duration(len(waiters)-1)*took+stalled/8, maxTryPause))
+	workers.Sleep(ctx, min(time.Millisecond+time.Duration(len(waiters)-1)*took+stalled/8, maxTryPause))
 	err := context.Cause(ctx)
 	if err == nil && time.Since(w.began) > a.claim.TTL { // ctx may have no deadline
 		err = context.DeadlineExceeded

@@ -11,26 +11,6 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/storetest"
 )
 
-func BenchmarkAcquireAndRelease(b *testing.B) {
-	for where, dir := range map[string]func(testing.TB) string{"disk": onDisk, "tmpfs": inMemory} {
-		b.Run(where, func(b *testing.B) {
-			s := open(b, dir(b))
-			ids := driver.NewIdentity("bench")
-			for b.Loop() {
-				c := mutex("k", ids.Next())
-				g, err := s.Acquire(b.Context(), c)
-				if err != nil {
-					b.Fatal(err)
-				}
-				c.Grant = g
-				if err := s.Release(b.Context(), c); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
-	}
-}
-
 func BenchmarkFirstAcquireOfAKey(b *testing.B) {
 	s := open(b, b.TempDir())
 	for n := 0; b.Loop(); n++ {

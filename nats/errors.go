@@ -16,6 +16,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/retry"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // Codes of JetStream for which its client has no name.
@@ -152,7 +153,7 @@ func (s *store) guardWith(ctx context.Context, f *failover, prefixes ...string) 
 			if waited >= overdue {
 				f.suspect() // a renewal's timeout comes too late to save the lease
 			}
-			sleep(ctx, every)
+			workers.Sleep(ctx, every)
 		}
 	})
 	return ctx, func(err *error) {

@@ -11,6 +11,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // overdue is how long a request may take before its server is suspected of being cut off.
@@ -101,7 +103,7 @@ func (f *failover) suspect() {
 	go func() {
 		defer f.checking.Store(false)
 		f.check()
-		sleep(f.ctx, overdue)
+		workers.Sleep(f.ctx, overdue)
 	}()
 }
 
@@ -117,7 +119,7 @@ func (f *failover) awaitMove(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*overdue)
 	defer cancel()
-	for before := f.nc.Stats().Reconnects; ctx.Err() == nil; sleep(ctx, 20*time.Millisecond) {
+	for before := f.nc.Stats().Reconnects; ctx.Err() == nil; workers.Sleep(ctx, 20*time.Millisecond) {
 		if f.nc.Stats().Reconnects != before {
 			return true
 		}
@@ -153,7 +155,7 @@ func (f *failover) check() {
 	if awaitsElection {
 		wait, connects = electionTimeout, probeConnects
 	}
-	sleep(ctx, wait-time.Since(began))
+	workers.Sleep(ctx, wait-time.Since(began))
 	for _, server := range f.prober.candidates() {
 		if !stuck() {
 			return
@@ -178,7 +180,7 @@ func (f *failover) moveTo(ctx context.Context, server string) {
 		f.target.Store(&server)
 		_ = f.nc.ForceReconnect() // fails only if the connection is closed
 		for f.nc.IsReconnecting() && ctx.Err() == nil {
-			sleep(ctx, 20*time.Millisecond)
+			workers.Sleep(ctx, 20*time.Millisecond)
 		}
 		if ctx.Err() != nil || f.nc.ConnectedServerId() != cutOff {
 			return
@@ -225,12 +227,4 @@ func (f *failover) nextServer(pool []nats.Server, _ nats.ServerInfo) (*nats.Serv
 		return &pool[i], 0
 	}
 	return nil, 0 // the NATS client chooses the server and the delay
-}
-
-// sleep returns after d, or when ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // probeTimeout is how long a prober tries to write through one server.
@@ -113,7 +115,7 @@ func canWrite(ctx context.Context, nc *nats.Conn) bool {
 	defer cancel()
 	js, _ := jetstream.New(nc) // New fails only for an invalid option, and none is passed
 	var written atomic.Bool
-	for ; ctx.Err() == nil; sleep(ctx, time.Second) {
+	for ; ctx.Err() == nil; workers.Sleep(ctx, time.Second) {
 		go func() {
 			if writeConfirmation(ctx, js, jetstream.WithExpectStream(bucket)) == nil {
 				written.Store(true)

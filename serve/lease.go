@@ -150,19 +150,9 @@ func (h *Handler) wait(ctx context.Context, c driver.Claim, held *driver.HeldErr
 		return 0
 	}
 	if err != nil || spins >= maxSpins {
-		pause(bounded, 50*time.Millisecond) // avoid a busy loop against a failing store
+		workers.Sleep(bounded, 50*time.Millisecond) // avoid a busy loop against a failing store
 	}
 	return spins + 1
-}
-
-// pause waits for d, or until ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }
 
 // request calls f, and waits for its result until timeout or until ctx is done. Cancelling ctx does

@@ -10,6 +10,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/attempts"
 	"github.com/pawlock/pawl/internal/retry"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // A waiter is one request to /v1/acquire: a claim, and the attempts to get it granted. Unlike the
@@ -70,7 +71,7 @@ func (w *waiter) run(ctx context.Context) answer {
 		case last || policy.Hopeless(w.err, time.Since(w.received), h.inspectError):
 			return w.endFailed()
 		default:
-			pause(ctx, min(time.Until(w.deadline()), 250*time.Millisecond))
+			workers.Sleep(ctx, min(time.Until(w.deadline()), 250*time.Millisecond))
 		}
 	}
 	return w.endCancelled()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/attempts"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // maxWithdrawalWait is how long the limit on concurrent withdrawals may delay a response. After
@@ -28,7 +29,7 @@ func (h *Handler) withdraw(c driver.Claim, outcome error) {
 		if !sent && !limit.Do(c.TTL, release) {
 			return
 		}
-		pause(h.closed, attemptTimeout)
+		workers.Sleep(h.closed, attemptTimeout)
 		h.withdrawals.Do(c.TTL, release)
 	}()
 }

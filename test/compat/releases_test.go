@@ -3,9 +3,7 @@ package compat_test
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/pawlock/pawl/internal/testkit/testserver"
@@ -59,11 +57,10 @@ func releasesSince(t *testing.T, commit string) (all []program) {
 // .ci/released builds the same ones. The test fails if commit is not selected.
 func selectedSince(t *testing.T, commit string) (selected []string) {
 	t.Helper()
-	lines := regexp.MustCompile(`(?m)^\w.*`).FindAllString(read(t, "released.txt"), -1)
-	for i, line := range lines {
-		fields := strings.Fields(line)
-		if hasReason := len(fields) > 2; hasReason || i == len(lines)-1 || os.Getenv("PAWL_RELEASES") == "all" {
-			selected = append(selected, fields[0])
+	all := testserver.Releases(t)
+	for i, r := range all {
+		if r.Reason != "" || i == len(all)-1 || os.Getenv("PAWL_RELEASES") == "all" {
+			selected = append(selected, r.Commit)
 		}
 	}
 	i := slices.Index(selected, commit)

@@ -31,7 +31,7 @@ func natsMutants() []mutant {
 		partition("probes wait in every check", "nats/failover.go", "f.worked.Swap(false)", "f.worked.Load()", waits),
 		partition("probes wait in one outage only", "nats/failover.go", "f.worked.Store(true)\n\t\t\tcancel()", "cancel()", waits),
 		partition("probes stay open", "nats/probe.go", "defer other.Close()", "", longOutage),
-		partition("probes have no pause", "nats/failover.go", "sleep(f.ctx, overdue)", "", longOutage),
+		partition("probes have no pause", "nats/failover.go", "workers.Sleep(f.ctx, overdue)", "", longOutage),
 		partition("probes ignore swaps", "nats/nats.go", "s.failover.noteWrite(err)", "", learns),
 		partition("probes ignore the first read", "nats/nats.go", "s.failover.noteFirstRead()", "", learns),
 		partition("probes give up on a balancer", "nats/failover.go", "electionTimeout, probeConnects", "electionTimeout, 1", repeats),

@@ -26,7 +26,7 @@ func sentinelMutants() []mutant {
 		in("silent sentinels count for nothing", votes, "v[silent].sentinels, epoch}", "0, epoch}", rule),
 		in("an unknown epoch is the lowest", votes, "own.epoch == unknownEpoch", "false", rule),
 		in("the old master is dialled again", follower, "f.replaced.Store(c.address, nil)", "", leaves),
-		in("votes have no pause", follower, "sleep(n.closed, votePause)", "", stays),
+		in("votes have no pause", follower, "Sleep(n.closed, votePause)", "Sleep(n.closed, 0)", stays),
 		in("rueidis keeps a silent sentinel", follower, "n.follower.Listening.leaveAbandoned(v)", "",
 			suite{"redis/rueidis", "TestAClientLeavesASentinelThatFallsSilentWithItsMaster"}),
 		in("rueidis leaves a stalled sentinel", listening, " || !v.abandoned(*master)", "", stalls),

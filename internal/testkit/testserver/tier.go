@@ -35,12 +35,25 @@ func SkipInGate(t testing.TB) {
 
 // gateBuilds reports whether .ci/released builds the released commit for the first tier too.
 func gateBuilds(t testing.TB, commit string) bool {
-	lines := linesOf(t, "test/compat/released.txt")
-	i := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, commit+" ") })
+	all := Releases(t)
+	i := slices.IndexFunc(all, func(r Release) bool { return r.Commit == commit })
 	if i < 0 {
 		t.Fatalf("test/compat/released.txt does not list %s", commit)
 	}
-	return i == len(lines)-1 || strings.Contains(lines[i], " gate: ")
+	return i == len(all)-1 || strings.HasPrefix(all[i].Reason, "gate:")
+}
+
+// A Release is a line of test/compat/released.txt.
+type Release struct{ Commit, Reason string }
+
+// Releases returns all releases, oldest first.
+func Releases(t testing.TB) (all []Release) {
+	for _, line := range linesOf(t, "test/compat/released.txt") {
+		if fields := strings.Fields(line); !strings.HasPrefix(line, "#") {
+			all = append(all, Release{fields[0], strings.Join(fields[2:], " ")})
+		}
+	}
+	return all
 }
 
 func linesOf(t testing.TB, name string) []string {

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pawlock/pawl/internal/workers"
 	"github.com/pawlock/pawl/redis"
 	"github.com/pawlock/pawl/redis/internal/failure"
 	"github.com/pawlock/pawl/redis/internal/inflight"
@@ -139,7 +140,7 @@ func (n *followingNode) movedAfter(ctx context.Context, err error) bool {
 		v := n.follower.askVotes(n.closed)
 		left <- rejected && n.follower.leaveReplaced(v)
 		n.follower.Listening.leaveAbandoned(v)
-		sleep(n.closed, votePause)
+		workers.Sleep(n.closed, votePause)
 	}()
 	if !rejected {
 		return false

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pawlock/pawl/internal/workers"
 	"github.com/pawlock/pawl/redis/internal/failure"
 	"github.com/pawlock/pawl/storeurl"
 )
@@ -148,7 +149,7 @@ const headStart = 250 * time.Millisecond
 func (l *Listed) AwaitOther(ctx context.Context, address string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if !sleep(ctx, headStart) {
+	if workers.Sleep(ctx, headStart); ctx.Err() != nil {
 		return nil
 	}
 	began, answered := time.Now(), make(chan string, len(l.addrs))
@@ -161,7 +162,7 @@ func (l *Listed) AwaitOther(ctx context.Context, address string) error {
 	}
 	select {
 	case other := <-answered:
-		if sleep(ctx, time.Since(began)+headStart/10) {
+		if workers.Sleep(ctx, time.Since(began)+headStart/10); ctx.Err() == nil {
 			l.giveUp(address)
 			return &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("%s does not respond, although %s responds on a new connection", address, other)}
 		}
@@ -212,16 +213,4 @@ func (l *Listed) answers(ctx context.Context, address string) bool {
 	}
 	n, _ := c.Read(make([]byte, 128))
 	return n > 0
-}
-
-// sleep waits for d, and reports false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
 }

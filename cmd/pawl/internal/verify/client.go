@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // drift is the part of each grant that a holder gives away, because clocks run at
@@ -44,23 +45,23 @@ func (c *client) section(ctx context.Context) {
 		return
 	}
 	c.run.guard.Write(h.Key, h.Grant.Token)
-	sleep(ctx, min(c.within(0.1), time.Until(h.until)))
+	workers.Sleep(ctx, min(c.within(0.1), time.Until(h.until)))
 	for c.rand.IntN(3) == 0 && time.Now().Before(h.until) {
 		if !c.renew(&h) {
 			break // it keeps the lock for as long as the store promised
 		}
 		c.run.guard.Write(h.Key, h.Grant.Token)
-		sleep(ctx, min(c.within(0.2), time.Until(h.until)))
+		workers.Sleep(ctx, min(c.within(0.2), time.Until(h.until)))
 	}
 	switch n := c.rand.IntN(12); {
 	case n == 0, h.late && n < 6: // works until its time is over: who counts wrongly shows it then
-		sleep(ctx, time.Until(h.until))
+		workers.Sleep(ctx, time.Until(h.until))
 	case n == 11: // is paused until then and beyond, and goes on as if nothing had been
 		c.run.pauses.Add(1)
-		sleep(ctx, time.Until(h.until)+c.within(1))
+		workers.Sleep(ctx, time.Until(h.until)+c.within(1))
 		c.run.guard.Write(h.Key, h.Grant.Token)
 		if c.rand.IntN(4) > 0 && c.renew(&h) {
-			sleep(ctx, c.within(0.3))
+			workers.Sleep(ctx, c.within(0.3))
 		}
 	}
 	c.run.seen.Ended(h.number, time.Now())
@@ -89,12 +90,12 @@ func (c *client) acquire(ctx context.Context, claim driver.Claim) (lease, bool) 
 			return h, true
 		case errors.As(err, &held):
 			_ = c.backend.Wait(patience, claim, held) // a hint, and an error costs an attempt
-			sleep(patience, time.Millisecond)
+			workers.Sleep(patience, time.Millisecond)
 		case errors.Is(err, driver.ErrLost): // it was granted, the reply was lost, and its time is over
 			claim.ID, first = c.ids.Next(), time.Now()
 		default:
 			c.run.trouble(err)
-			sleep(patience, c.run.ttl/20)
+			workers.Sleep(patience, c.run.ttl/20)
 		}
 		if patience.Err() != nil {
 			c.release(claim)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/history"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // A run is one in progress: the locks that its clients use, and what they saw.
@@ -81,7 +82,7 @@ func (r *run) probe(b driver.Backend) error {
 		if !slow && !errors.Is(err, driver.ErrHeld) { // only an earlier try can hold the key
 			return err
 		}
-		if sleep(ctx, r.ttl/20); ctx.Err() != nil {
+		if workers.Sleep(ctx, r.ttl/20); ctx.Err() != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/wire"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // A Fault is what clients meet on purpose.
@@ -98,28 +99,18 @@ func (w *Wire) fail(ctx context.Context, r *rand.Rand, ttl time.Duration) {
 	defer w.set(weather{})
 	for ctx.Err() == nil {
 		w.set(weather{})
-		sleep(ctx, within(3))
+		workers.Sleep(ctx, within(3))
 		switch r.IntN(4) {
 		case 0:
 			w.set(weather{lose: true})
-			sleep(ctx, within(0.5))
+			workers.Sleep(ctx, within(0.5))
 		case 1:
 			w.set(weather{cut: true})
-			sleep(ctx, within(1.5)) // now and then for longer than a grant lasts
+			workers.Sleep(ctx, within(1.5)) // now and then for longer than a grant lasts
 		default:
 			w.set(weather{request: within(0.3), reply: within(0.7)})
-			sleep(ctx, within(2))
+			workers.Sleep(ctx, within(2))
 		}
-	}
-}
-
-// sleep lets d pass, or what is left of ctx.
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
 	}
 }
 
