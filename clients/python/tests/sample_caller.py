@@ -10,6 +10,7 @@ import os
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from urllib.parse import urlsplit
 
 import pawlock
@@ -50,7 +51,7 @@ def open_engine():
     names.update(Account=Account, AsyncSession=AsyncSession, text=text)
     create, driver, options = create_engine, "psycopg2", {}
     if LIBRARY == "async_session":
-        create = create_async_engine
+        create = partial(create_async_engine, pool_pre_ping=True)  # as the manual advises
         driver, options = ("psycopg", {"prepare_threshold": None}) if PGBOUNCER else ("asyncpg", {})
     url = URL.replace("postgres:", f"postgresql+{driver}:")
     return create(url, pool_size=1, max_overflow=0, pool_timeout=600, connect_args=options)
