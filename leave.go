@@ -38,7 +38,16 @@ func (w *waiter) planLeaving(roundTrip time.Duration) time.Duration {
 		return never
 	}
 	end, _ := w.ctx.Deadline()
-	return max(0, time.Until(end)-2*p.roundTrip)
+	return max(0, time.Until(end)-2*p.roundTrip-w.timeForLaterLocks())
+}
+
+// timeForLaterLocks returns how long a Multi needs at least for the locks that follow w's. If w took a
+// permit with less time left, the Multi would only have to give it back.
+func (w *waiter) timeForLaterLocks() time.Duration {
+	if w.multi == nil {
+		return 0
+	}
+	return time.Duration(w.multi.locks-w.multi.index-1) * w.leaving.roundTrip
 }
 
 // waitOutsideQueue sleeps until the deadline. If the store has become faster, so that w has left too

@@ -70,7 +70,7 @@ func (w *waiter) untilFinalTry(roundTrip time.Duration) time.Duration {
 		return never
 	}
 	if w.leaving.inLongQueue {
-		margin += roundTrip // the final attempt must return before it is time to leave
+		margin += roundTrip + w.timeForLaterLocks() // the final attempt must return before it is time to leave
 	}
 	left := time.Until(end)
 	return left - min(left/2, margin)

@@ -2,6 +2,7 @@ package overloadtest
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -122,4 +123,18 @@ func TestAWaiterWithoutADeadlineNeverLeaves(t *testing.T) {
 		g.start(cancelledAfter(s.Context(), 2*time.Minute), semaphore(s.client()), 0)
 		s.want("served", g.finish().served, 1, 1)
 	})
+}
+
+// A release must leave two round trips for the permit, and one for each later lock: 70 ms.
+func TestAMultiLeavesInTimeForItsLaterLocks(t *testing.T) {
+	for hold, want := range map[time.Duration]error{928 * ms: nil, 945 * ms: pawl.ErrHeld} {
+		play(t, 10*ms, func(s *scene) {
+			s.lastInALongQueue(hold)
+			c := s.client()
+			multi := c.Multi(c.Mutex("a"), semaphore(c), c.Mutex("v"), c.Mutex("w"), c.Mutex("x"), c.Mutex("y"), c.Mutex("z"))
+			if _, err := multi.Acquire(s.within(second)); !errors.Is(err, want) {
+				s.Errorf("after a hold of %v: got %v, want %v", hold, err, want)
+			}
+		})
+	}
 }

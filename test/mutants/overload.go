@@ -63,6 +63,8 @@ func leavingMutants() []mutant {
 		in(file, "the weight does not count", "/w.claim.Weight", "", which),
 		in(file, "before the final attempt", "!w.madeFinalTry", "false", "TestAWaiterWithoutADeadlineNeverLeaves"),
 		in(file, "a round trip too early", "2*p.roundTrip", "3*p.roundTrip", "TestAWaiterStaysWhileAReleaseCanReachIt"),
+		in(file, "without time for a Multi's later locks", "-w.timeForLaterLocks()", "", "TestAMultiLeavesInTimeForItsLaterLocks"),
+		in("wait.go", "after a final attempt that is too late", " + w.timeForLaterLocks()", "", "TestAMultiLeavesInTimeForItsLaterLocks"),
 		in(file, "by the slowest response", "min(cmp.Or(", "max(cmp.Or(", "TestOneSlowResponseDoesNotMakeAWaiterLeave"),
 		in(file, "no return to the queue", "if untilLeaving > 0 {", "if false {", spell),
 		in(file, "no withdrawal of an unanswered attempt", "w.hasUnansweredAttempt()", "false", "TestAWaiterThatHasLeftWithdrawsAnUnansweredAttempt"),
