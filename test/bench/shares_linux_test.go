@@ -1,16 +1,10 @@
 package bench_test
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -27,13 +21,6 @@ const (
 )
 
 var shareDelays = []time.Duration{2 * time.Millisecond, 20 * time.Millisecond}
-
-// A shareCall is one caller. Its times count from the start of the load.
-type shareCall struct {
-	Write             bool
-	Arrival, Hold     time.Duration
-	Granted, Released time.Duration // 0 if the caller gave up
-}
 
 // A shareLoad has callers that arrive at a fixed rate for five periods.
 type shareLoad struct {
@@ -101,10 +88,8 @@ func atEachDelay(t *testing.T, server string, f func(t *testing.T, addr string, 
 	}
 }
 
-func (l shareLoad) calls() (calls []shareCall) {
-	for at := time.Duration(0); at < 5**period; at += time.Second / time.Duration(l.rate) {
-		calls = append(calls, shareCall{Arrival: at, Hold: shareHold})
-	}
+func (l shareLoad) calls() []shareCall {
+	calls := steadyCalls(float64(l.rate), 5**period, shareHold)
 	if l.blocked {
 		blocker := shareCall{Write: l.permits == 0, Arrival: *period, Hold: *period}
 		calls = append(calls, slices.Repeat([]shareCall{blocker}, max(l.permits, 1))...)
@@ -116,55 +101,14 @@ func (l shareLoad) calls() (calls []shareCall) {
 func (l shareLoad) play(t *testing.T, library, addr string, calls []shareCall) {
 	switch library {
 	case "pawl in Node":
-		l.playInNode(t, "pawl", addr, calls)
+		playInProcess(t, inNode("pawl"), addr, l.permits, shareWait, calls)
 	case "redis-semaphore":
-		l.playInNode(t, library, addr, calls)
+		playInProcess(t, inNode(library), addr, l.permits, shareWait, calls)
 	case "recipes.RWMutex":
-		playInGo(t, etcdRWMutex(t, addr), calls)
+		playInGo(t, etcdRWMutex(t, addr), shareWait, calls)
 	default:
-		playInGo(t, pawlShares(t, library, addr, l.permits), calls)
+		playInGo(t, pawlShares(t, library, addr, l.permits), shareWait, calls)
 	}
-}
-
-func (l shareLoad) playInNode(t *testing.T, library, addr string, calls []shareCall) {
-	input, err := json.Marshal(calls)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.CommandContext(t.Context(), "node", "shares-load.mjs", library, "redis://"+addr, rand.Text(), fmt.Sprint(l.permits), fmt.Sprint(shareWait.Milliseconds()))
-	cmd.Dir, cmd.Stdin, cmd.Stderr = *installed, bytes.NewReader(input), os.Stderr
-	output, err := cmd.Output()
-	if err := errors.Join(err, json.Unmarshal(output, &calls)); err != nil {
-		t.Fatal(err)
-	}
-}
-
-type shareLock func(ctx context.Context, write bool) (unlock func() error, err error)
-
-func playInGo(t *testing.T, lock shareLock, calls []shareCall) {
-	began := time.Now()
-	play := func(c *shareCall) {
-		time.Sleep(c.Arrival - time.Since(began))
-		ctx, cancel := context.WithTimeout(t.Context(), shareWait)
-		defer cancel()
-		unlock, err := lock(ctx, c.Write)
-		if err == nil {
-			c.Granted = time.Since(began)
-			time.Sleep(c.Hold)
-			c.Released = time.Since(began)
-			err = unlock()
-		}
-		if err != nil && ctx.Err() == nil {
-			t.Error(err)
-		}
-	}
-	play(new(shareCall)) // connects
-	began = time.Now()
-	var callers sync.WaitGroup
-	for i := range calls {
-		callers.Go(func() { play(&calls[i]) })
-	}
-	callers.Wait()
 }
 
 func pawlShares(t *testing.T, maker, addr string, permits int) shareLock {

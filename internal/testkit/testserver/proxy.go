@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,6 +16,8 @@ import (
 type Proxy struct {
 	wire.Wire
 	Addr string // host:port on the loopback interface
+
+	accepted atomic.Int64
 
 	mu     sync.Mutex
 	target string                  // guarded by mu
@@ -60,12 +63,16 @@ func (p *Proxy) Retarget(target string) {
 	p.target = target
 }
 
+// Accepted returns how many connections clients have opened.
+func (p *Proxy) Accepted() int64 { return p.accepted.Load() }
+
 func (p *Proxy) accept(ctx context.Context, l net.Listener) {
 	for {
 		client, err := l.Accept()
 		if err != nil {
 			return
 		}
+		p.accepted.Add(1)
 		if !p.Open() {
 			client.Close()
 			continue
