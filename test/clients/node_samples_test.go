@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
 // The trigger counts the writes, because the sample's own write is idempotent.
@@ -34,6 +36,30 @@ func TestTheFencingSampleForNodeBearsTwentyCallers(t *testing.T) {
 	t.Parallel()
 	sample := blocks(t, "start/node.md", "js", "// billing.mjs")[0]
 	output(t, newest(t, besideIORedis(t, sample+fmt.Sprintf(twentyPayers, startOnRedis(t)))))
+}
+
+// The lock is lost immediately after the commit.
+const payerThatLosesItsLock = `
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { DatabaseSync } from "node:sqlite";
+import { Client, fenceTable } from "pawlock";
+
+const url = %q, db = new DatabaseSync(":memory:"), exec = db.exec.bind(db);
+exec(fenceTable("sqlite") + "; CREATE TABLE invoice AS SELECT 42 AS id, 0 AS paid");
+let deleted;
+db.exec = (sql) => {
+  exec(sql);
+  if (sql === "COMMIT") deleted = Number(execFileSync("redis-cli", ["-u", url, "DEL", "lock:invoice/42"]));
+};
+await pay(new Client(url), db, 42);
+assert.deepEqual([deleted, db.prepare("SELECT paid FROM invoice").get().paid], [1, 1]);`
+
+func TestTheFencingSampleForNodeReportsItsCommit(t *testing.T) {
+	t.Parallel()
+	testserver.Require(t, "redis", "redis-cli")
+	sample := blocks(t, "start/node.md", "js", "// billing.mjs")[0]
+	output(t, newest(t, nodeModule(t, sample+fmt.Sprintf(payerThatLosesItsLock, startOnRedis(t)))))
 }
 
 // Each caller is a copy of the sample, with its own client. Its payment reads a balance, yields, and writes it back.
