@@ -168,6 +168,7 @@ func TestAFrozenMasterDelaysOnlyItsOwnKeys(t *testing.T) {
 		const trip = time.Millisecond
 		d := newDeployment(t, "cluster", 0, trip)
 		n := d.connect(t)
+		time.Sleep(time.Second) // go-redis finishes its background requests
 		go d.servers[secondMaster].work(10 * time.Second)
 		var calls sync.WaitGroup
 		defer calls.Wait()
