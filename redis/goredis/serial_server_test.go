@@ -36,7 +36,9 @@ type serialServer struct {
 }
 
 func newSerialServer(t *testing.T, handshake, trip time.Duration) *serialServer {
-	return &serialServer{handshake: handshake, trip: trip, redis: newMiniredis(t), cpu: make(chan struct{}, 1)}
+	s := &serialServer{handshake: handshake, trip: trip, redis: newMiniredis(t), cpu: make(chan struct{}, 1)}
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // abandoned requests finish before miniredis closes
+	return s
 }
 
 // work waits for all earlier work, and then occupies the server for d.
