@@ -138,3 +138,13 @@ func TestAMultiLeavesInTimeForItsLaterLocks(t *testing.T) {
 		})
 	}
 }
+
+func TestASlowFirstResponseDoesNotMakeAWaiterLeave(t *testing.T) {
+	play(t, 400*ms, func(s *scene) {
+		g := s.lastInALongQueue(900 * ms)
+		time.Sleep(350 * ms)
+		s.store.roundTrip.Store(int64(2 * ms))
+		s.want("served", g.finish().served, 1, 1)
+		s.want("attempts to leave", int(s.store.tries.Load()), 0, 0)
+	})
+}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/testkit/backendtest"
 )
 
 // Without hand-overs, a lock takes its hold and two round trips: 50 ms. The key can serve 60 callers in
@@ -188,9 +187,15 @@ func TestAStandInWithdrawsAGrantThatItCannotDeliver(t *testing.T) {
 
 func TestACallerGetsThePermanentErrorThatEndedAStandIn(t *testing.T) {
 	play(t, 2*ms, func(s *scene) {
+		began := time.Now()
+		s.store.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			if time.Since(began) > 1250*ms {
+				return driver.Grant{}, driver.ErrUnsupported
+			}
+			return s.store.Backend.Acquire(ctx, c)
+		}
 		l := s.mutex()
 		s.startStandIn(l, 1300*ms)
-		time.AfterFunc(1250*ms, func() { s.store.Fail(driver.ErrUnsupported, backendtest.Acquire) })
 		ctx := s.within(2 * second)
 		time.AfterFunc(ms, func() { s.timeOut(l, 2*second) })
 		if _, err := l.Acquire(ctx); !errors.Is(err, pawl.ErrUnsupported) || ctx.Err() != nil {
@@ -243,5 +248,23 @@ func TestAnEarlyDismissalDoesNotBlameTheStore(t *testing.T) {
 		}
 		g.start(s.within(1005*ms), c.With(pawl.Options{Label: "other"}).Mutex("k"), 0)
 		s.want("ErrHeld", g.finish().held, 4, 4)
+	})
+}
+
+// The stand-in queues behind one other client, and its caller has waited 1.3 s. The two clients share
+// half of that time, which is enough to begin four leases of 100 ms.
+func TestHandOversEndEarlyIfOtherClientsQueue(t *testing.T) {
+	play(t, 2*ms, func(s *scene) {
+		l := s.mutex()
+		s.startStandIn(l, 1300*ms)
+		s.offer(l, load{calls: 16, limit: time.Minute, hold: 99 * ms})
+		new(callers).start(s.Context(), s.mutex(), 0)
+		time.Sleep(1250 * ms)
+		began := time.Now()
+		if err := s.mutex().Do(s.Context(), work(0)); err != nil {
+			s.Fatal(err)
+		}
+		// The previous head's withdrawal may arrive second. The stand-in then counts three clients.
+		s.want("leases ahead of a later client", int(time.Since(began)/(100*ms)), 3, 4)
 	})
 }
