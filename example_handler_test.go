@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"time"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/memory"
@@ -46,4 +47,30 @@ func ExampleLock_TryAcquire_handler() {
 	// 200
 	// 409
 	// 503
+}
+
+// A handler on a busy key limits its wait, so that most of its deadline remains for the work.
+func ExampleLock_Do_overload() {
+	client, _ := pawl.New(memory.New(nil), nil) // these options are valid
+	defer client.Close()
+	reserve := func(context.Context, *pawl.Lease) error { return nil }
+
+	handler := func(w http.ResponseWriter, r *http.Request) {
+		lock := client.With(pawl.Options{Wait: 2 * time.Second}).Mutex("stock/42")
+		ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
+		defer cancel()
+		switch err := lock.Do(ctx, reserve); {
+		case errors.Is(err, pawl.ErrHeld):
+			http.Error(w, "too busy, try again later", http.StatusTooManyRequests)
+		case err != nil:
+			http.Error(w, "the reservation failed", http.StatusInternalServerError)
+		}
+	}
+
+	other, _ := client.Mutex("stock/42").Acquire(context.Background())
+	defer other.Release(context.Background())
+	answer := httptest.NewRecorder()
+	handler(answer, httptest.NewRequest("POST", "/stock/42", nil))
+	fmt.Println(answer.Code)
+	// Output: 429
 }
