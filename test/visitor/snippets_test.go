@@ -26,7 +26,11 @@ func TestTheCodeInTheDocumentsIsTested(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, doc := range append(adapters, filepath.Join(repo, "docs/guides/fencing.md"), filepath.Join(repo, "docs/guides/fencing-sql.md"), filepath.Join(repo, "docs/guides/metrics.md"), filepath.Join(repo, "docs/guides/recipes.md")) {
+	var guides []string
+	for name := range strings.FieldsSeq("fencing.md fencing-sql.md metrics.md overload.md recipes.md") {
+		guides = append(guides, filepath.Join(repo, "docs/guides", name))
+	}
+	for _, doc := range slices.Concat(adapters, guides) {
 		text := read(t, "", doc)
 		if filepath.Ext(doc) == ".go" {
 			text = commented(text)
