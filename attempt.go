@@ -36,6 +36,9 @@ func (w *waiter) attempt() (attemptResult, error) {
 	if err != nil {
 		return attemptResult{}, err
 	}
+	if w.standIn != nil {
+		timeout = min(timeout, w.standIn.timeout)
+	}
 	queued, outage := turn.Waited()
 	// The waiter gives up once an outage has lasted too long, counted from w.answer.since. Time spent
 	// waiting for the client's concurrency limit is no outage if the store was responding to other

@@ -30,7 +30,7 @@ type queue struct {
 	watched bool          // a timer is set to call advance when the lease is askAfter old
 	answer  answer        // the store's last response to the head
 
-	headGaveUp bool // the last head that failed did so because its context was done: see standin.go
+	headGaveUp bool // a head's context was done, and since then only stand-ins have been granted the key: see standin.go
 }
 
 // queues holds all queues of one client, by key. Lock order: a claim's mutex is taken before mu,
@@ -76,6 +76,9 @@ func (w *waiter) awaitTurn() (*Lease, error) {
 	}
 	select {
 	case <-w.turn:
+		if w.handed != nil {
+			w.reportWaiting(w.answer.held) // the holder that a stand-in has waited for, if any
+		}
 		return w.handed, w.failed
 	case <-w.ctx.Done():
 	case <-c.closed.Done():
@@ -214,7 +217,10 @@ func (q *queue) block(w *waiter) int {
 
 // granted records that the store has granted l to the head.
 func (q *queue) granted(l *Lease) {
-	q.change(func() { q.give(l, l.lock.client.now()) })
+	q.change(func() {
+		q.give(l, l.lock.client.now())
+		q.headGaveUp = false
+	})
 }
 
 // give records l as this client's current lease on the key, and clears the head and the store's

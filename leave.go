@@ -21,6 +21,7 @@ import (
 type leavePlan struct {
 	inLongQueue bool          // the waiters ahead were once enough to take all permits. That is never so for a reader
 	due         bool          // attempts now give up the place in the store's queue
+	lastPlace   int           // in the store's queue, for the caller's error
 	roundTrip   time.Duration // the shortest time that an attempt took
 }
 
@@ -33,7 +34,8 @@ func (w *waiter) planLeaving(roundTrip time.Duration) time.Duration {
 	}
 	p := &w.leaving
 	p.roundTrip = min(cmp.Or(p.roundTrip, roundTrip), roundTrip)
-	p.inLongQueue = p.inLongQueue || w.answer.held.Place > w.claim.Capacity/w.claim.Weight
+	p.lastPlace = cmp.Or(w.answer.held.Place, p.lastPlace)
+	p.inLongQueue = p.inLongQueue || p.lastPlace > w.claim.Capacity/w.claim.Weight
 	if !p.inLongQueue || !w.madeFinalTry {
 		return never
 	}
@@ -58,6 +60,8 @@ func (w *waiter) waitOutsideQueue(ctx context.Context, untilLeaving time.Duratio
 		return nil
 	}
 	w.mayBeStored = w.hasUnansweredAttempt() // otherwise no withdrawal is needed
+	w.answer.held = new(*w.answer.held)
+	w.answer.held.Place = w.leaving.lastPlace
 	<-ctx.Done()
 	return workers.Why(ctx)
 }

@@ -27,7 +27,16 @@ type standIn struct {
 	values  borrowedValues
 	dismiss context.CancelFunc // makes it withdraw its claim. No caller's cancellation does that by itself
 	ahead   int                // the most waiters that were ahead of it in the store's queue
+
+	lostCaller bool // guarded by queues.mu: a first waiter has given up since the stand-in started
+
+	// timeout limits each attempt to about one caller's wait. If a response is lost, the claim may block
+	// the key until then.
+	timeout time.Duration
 }
+
+// minStandInTimeout keeps very short wait limits from making a healthy store look unresponsive.
+const minStandInTimeout = 250 * time.Millisecond
 
 // borrowedValues is a context with the values of whichever waiter is first in the queue. The stand-in
 // can't keep one caller's context, because Gin and Fiber reuse it when the call has returned.
@@ -81,7 +90,7 @@ func (q *queue) standIn() *standIn {
 func (q *queue) startStandIn() {
 	first := q.waiters[0]
 	c := first.lock.client
-	s := &standIn{values: borrowedValues{Context: context.Background()}}
+	s := &standIn{values: borrowedValues{Context: context.Background()}, timeout: max(first.waited(), minStandInTimeout)}
 	s.waiter = &waiter{
 		standIn: s, lock: first.lock, claim: first.claim, multi: first.multi, began: c.now().At,
 		waits: true, reportedWaiting: true, place: place{queue: q},
@@ -102,6 +111,7 @@ func (q *queue) startStandIn() {
 // head. The stand-in stays for the next waiter, unless it has queued almost as long as gone did.
 // Without that limit, the callers of quiet clients would time out behind the stand-ins of busy ones.
 func (s *standIn) firstLeft(gone *waiter) {
+	s.lostCaller = true
 	waiters := s.queue.waiters
 	if len(waiters) == 0 {
 		s.dismiss()
@@ -183,13 +193,15 @@ func (s *standIn) deliver(sent term.Instant) (delivered bool) {
 		}
 		// If each overloaded client used all its hand-overs, the waiters of quiet clients would time out
 		// behind them. The queued clients therefore share half of the time that next has waited. Each
-		// gets at least three round trips, because passing the key to another client takes two.
-		if s.ahead > 0 {
+		// gets at least three round trips, because passing the key to another client takes two. A client
+		// that serves all its callers keeps its hand-overs, because fewer would make it overloaded.
+		if s.ahead > 0 && s.lostCaller {
 			l.claim.handOverUntil = now.At + max(next.waited()/2/time.Duration(s.ahead+1), 3*(now.At-sent.At))
 		}
 		q.waiters = slices.Delete(q.waiters, i, i+1)
 		q.give(l, now)
 		next.handed, next.attempts, delivered = l, s.attempts, true
+		next.answer.held = s.answer.held
 		close(next.turn)
 	})
 	return delivered

@@ -154,9 +154,9 @@ func TestInspectCountsEachCallerOnce(t *testing.T) {
 	})
 }
 
-func TestTheObserverHearsOfEveryCallerThatTimesOut(t *testing.T) {
+func TestTheObserverHearsOfEveryCallerThatWaits(t *testing.T) {
 	play(t, 10*ms, func(s *scene) {
-		s.block(9 * second)
+		s.block(4500 * ms)
 		var told atomic.Int64
 		c := s.client().With(pawl.Options{Observer: &pawl.Observer{Waiting: func(string, *pawl.HeldError) { told.Add(1) }}})
 		for i := range time.Duration(5) {
@@ -183,19 +183,22 @@ func TestAnOutageFailsAWaiterAfterOneTTL(t *testing.T) {
 	}
 }
 
-// Callers use most of their time, but none gives up. Each must send its own request.
+// Callers use most of their time, but none gives up after the first. Each must send its own request.
 func TestWithoutATimeoutEachHeadIsACaller(t *testing.T) {
 	play(t, 2*ms, func(s *scene) {
+		began := time.Now()
 		s.store.noBlocks = true
 		s.store.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-			if end, _ := ctx.Deadline(); time.Until(end) > second {
+			if end, _ := ctx.Deadline(); end.Sub(began) > second+ms {
 				s.Errorf("got a request with %v left, want its caller's deadline", time.Until(end))
 			}
 			return s.store.Backend.Acquire(ctx, c)
 		}
-		g := s.offer(s.mutex(), load{calls: 40, limit: second, hold: 20 * ms}).finish()
+		l := s.mutex()
+		s.timeOut(l, ms/2)
+		g := s.offer(l, load{calls: 40, limit: second, hold: 20 * ms}).finish()
 		s.want("served", g.served, 40, 40)
-		s.want("requests", int(s.store.attempts.Load()+s.store.removes.Load()), 80, 80)
+		s.want("requests", int(s.store.attempts.Load()+s.store.removes.Load()), 81, 81)
 	})
 }
 
@@ -220,5 +223,51 @@ func TestAGrantDoesNotScanTheBacklog(t *testing.T) {
 		}
 		s.want("served", g.finish().served, waiters, waiters)
 		s.want("context reads for each waiter", int(reads.Load()/waiters), 1, 20)
+	})
+}
+
+// 48 goroutines need all hand-overs of three grants to be served within their limit.
+func TestOneCancellationDoesNotOverloadABusyClient(t *testing.T) {
+	for _, cancelled := range []int64{65, 81} { // these calls become the head
+		play(t, 2*ms, func(s *scene) {
+			s.startWorkers(8)
+			l, g, began := s.mutex(), new(callers), time.Now()
+			var calls atomic.Int64
+			for range 48 {
+				g.Go(func() {
+					for time.Since(began) < 40*second {
+						ctx := s.within(9150 * ms)
+						if calls.Add(1) == cancelled {
+							ctx = cancelledAfter(ctx, 5800*ms)
+						}
+						g.count(0, l.Do(ctx, work(50*ms)))
+					}
+				})
+				time.Sleep(time.Microsecond)
+			}
+			s.want("callers that gave up", g.finish().held, 1, 1)
+		})
+	}
+}
+
+// 85 callers give up before the key is free, and about 15 more in each further wait limit.
+func TestALostResponseBlocksTheKeyOnlyBriefly(t *testing.T) {
+	play(t, 2*ms, func(s *scene) {
+		s.afterGrant(func() error { time.Sleep(time.Minute); return errReset })
+		s.block(2 * second)
+		s.want("served", s.offer(s.mutex(), load{calls: 400, gap: 20 * ms, limit: 300 * ms, hold: ms}).finish().served, 285, 330)
+	})
+}
+
+func TestATimeoutTellsTheLastPlaceInTheQueue(t *testing.T) {
+	play(t, 2*ms, func(s *scene) {
+		s.store.singleRoundTrip = true
+		s.block(time.Minute)
+		l := s.client().Semaphore("k", 2)
+		s.offer(l, load{calls: 5, limit: 3 * second})
+		_, err := l.Acquire(s.within(second))
+		if held, ok := errors.AsType[*pawl.HeldError](err); !ok || held.Place != 6 {
+			s.Errorf("got %v with %#v, want place 6", err, held)
+		}
 	})
 }

@@ -154,7 +154,7 @@ func (s *scene) afterGrant(f func() error) {
 
 func TestADeliveredLeaseCountsFromItsRequest(t *testing.T) {
 	play(t, 2*ms, func(s *scene) {
-		s.afterGrant(func() error { time.Sleep(4 * second); return nil })
+		s.afterGrant(func() error { time.Sleep(800 * ms); return nil })
 		l := s.mutex()
 		s.startStandIn(l, 1300*ms)
 		lease, err := l.Acquire(s.Context())
