@@ -7,6 +7,7 @@ import socket
 import sqlite3
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 from stage import HUNG, eventually
 
@@ -163,6 +164,16 @@ class Memory(unittest.IsolatedAsyncioTestCase):
 
         self.assertEqual(await asyncio.gather(keys("a"), keys("b")), [("a", "outer"), ("b", "outer")])
         self.assertEqual(self.lock(current_lease)().key, "k")
+        self.assertRaises(PawlError, current_lease)
+
+    def test_nested_functions_may_share_a_mocked_lease(self):
+        @self.lock
+        def outer():
+            self.client.mutex("inner")(current_lease)()
+            return current_lease()
+
+        with mock.patch("pawlock.Lock.acquire") as acquire:
+            self.assertIs(outer(), acquire.return_value)
         self.assertRaises(PawlError, current_lease)
 
     def test_a_damaged_handle_is_refused_and_not_shown(self):

@@ -40,8 +40,11 @@ def as_current(*leases: Lease) -> Iterator[None]:
     try:
         yield
     finally:
-        if leases[0] in _leases.get():  # The garbage collector closes a coroutine in any context.
-            _leases.set(tuple(lease for lease in _leases.get() if lease not in leases))
+        innermost_first = list(reversed(_leases.get()))
+        if leases[0] in innermost_first:  # The garbage collector closes a coroutine in any context.
+            for lease in leases:
+                innermost_first.remove(lease)  # only once, because nested blocks may share a test double
+            _leases.set(tuple(reversed(innermost_first)))
 
 
 def decorate(function: Callable[..., Any], pattern: str, lock: Callable[[str], Any]) -> Any:
