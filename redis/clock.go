@@ -63,6 +63,17 @@ func (b *backend) clockOf(ctx context.Context, k keys) *clock {
 	return c.(*clock)
 }
 
+// mayExpireSoon reports whether a claim on a cluster has used three fifths of its TTL, or its age is
+// unknown. By default, two renewals have gone unanswered by then, and two remain.
+func (b *backend) mayExpireSoon(c driver.Claim) bool {
+	home, ok := b.clocks.many.Load(c.Grant.Home)
+	if !ok {
+		return true
+	}
+	r := home.(*clock).last.Load()
+	return r == nil || r.server.Add(time.Since(r.answered)).Sub(c.Grant.Now) > c.TTL/5*3
+}
+
 // A reading is the server's time as reported in one reply. The server read its clock at some moment
 // between the sending of the request and the arrival of the reply.
 type reading struct {

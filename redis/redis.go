@@ -35,6 +35,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/gather"
 )
 
 // Options configure a backend. The zero value and nil select the defaults.
@@ -353,6 +354,9 @@ func (b *backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, erro
 	}
 	if err := validateFloor(c.Floor); err != nil {
 		return driver.Grant{}, err
+	}
+	if b.sharded && b.mayExpireSoon(c) {
+		ctx = gather.WithUrgency(ctx)
 	}
 	all := b.names.of(c.Key)
 	ask := func(on Evaluator) (g driver.Grant, err error) {

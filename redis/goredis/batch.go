@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -44,21 +45,31 @@ type batchable struct{ once }
 // batchScripts is a hook on the client of one cluster node, which sends its scripts in batches. The
 // cluster client above it still routes and redirects each script separately, so a frozen master
 // delays only its own keys.
+//
+// The node may be a proxy, where one frozen shard blocks a whole batch. An urgent script is therefore
+// sent alone, but only to a responsive node: on a stalled one, the handshakes would prolong the stall.
 type batchScripts struct {
 	commandHook
 	gatherer *gather.Gatherer[*goredis.Cmd]
+
+	mu              sync.Mutex
+	responsiveUntil time.Time // guarded by mu
 }
 
-func newBatchScripts(master *goredis.Client) batchScripts {
-	return batchScripts{gatherer: NewNode(master).(*node).gatherer}
+// responsiveFor is how long a prompt reply counts. If all batches hang, the only replies are to the
+// HELLO of new connections, which can be two seconds apart.
+const responsiveFor = 3 * time.Second
+
+func newBatchScripts(master *goredis.Client) *batchScripts {
+	return &batchScripts{gatherer: NewNode(master).(*node).gatherer}
 }
 
 // ProcessHook implements goredis.Hook.
-func (h batchScripts) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
+func (h *batchScripts) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
 	return func(ctx context.Context, cmd goredis.Cmder) error {
 		script, ok := cmd.(batchable)
-		if !ok {
-			return next(ctx, cmd)
+		if !ok || gather.Urgent(ctx) && h.responsive() {
+			return h.sendAlone(ctx, cmd, next)
 		}
 		own := goredis.NewCmd(ctx, cmd.Args()...) // a copy, because the reply may arrive after this hook has returned
 		if h.gatherer.Do(ctx, own) != nil {
@@ -67,6 +78,24 @@ func (h batchScripts) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook 
 		script.SetVal(own.Val())
 		return own.Err()
 	}
+}
+
+// sendAlone passes cmd to next, and notes a prompt reply.
+func (h *batchScripts) sendAlone(ctx context.Context, cmd goredis.Cmder, next goredis.ProcessHook) error {
+	began := time.Now()
+	err := next(ctx, cmd)
+	if err == nil && time.Since(began) < slowBatch {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.responsiveUntil = began.Add(responsiveFor)
+	}
+	return err
+}
+
+func (h *batchScripts) responsive() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return time.Now().Before(h.responsiveUntil)
 }
 
 // unanswered returns the error of a script whose ctx was done before its batch. It is not the

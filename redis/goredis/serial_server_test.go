@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -22,6 +23,9 @@ const (
 
 // cheapScript is answered without Lua, so that a test can afford thousands of requests.
 const cheapScript = "return 1"
+
+// hangingScript gets no reply, nor do the later requests on its connection.
+const hangingScript = "return 'a frozen shard'"
 
 // A serialServer is a miniredis that does one thing at a time, like Redis, in virtual time. A new
 // connection costs it a handshake, even if the client has given up.
@@ -84,6 +88,10 @@ func (s *serialServer) serve(c net.Conn, id int64) {
 		for r := bufio.NewReader(c); ; {
 			request, err := proto.Read(r)
 			if err != nil {
+				return
+			}
+			if strings.Contains(request, hangingScript) {
+				io.Copy(io.Discard, r)
 				return
 			}
 			requests <- request

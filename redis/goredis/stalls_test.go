@@ -186,6 +186,37 @@ func TestAFrozenMasterDelaysOnlyItsOwnKeys(t *testing.T) {
 	})
 }
 
+// A proxy serves several shards at one address. Dials are so slow that requests share batches.
+func TestLeasesOutliveAFrozenShardBehindAProxy(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		n := newDeployment(t, "cluster", 0, 200*time.Millisecond).connect(t)
+		holdLeases(t, n, 10, pawl.DefaultTTL)
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		for began := time.Now(); time.Since(began) < pawl.DefaultTTL; time.Sleep(50 * time.Millisecond) {
+			calls.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+				defer cancel()
+				if _, err := n.Eval(ctx, hangingScript, []string{"a"}); err == nil {
+					t.Error("the frozen shard: got a reply, want none")
+				}
+			})
+		}
+	})
+}
+
+func TestRenewalsShareBatchesDuringAFreeze(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		d := newDeployment(t, "cluster", 0, time.Millisecond)
+		holdLeases(t, d.connect(t), 100, pawl.DefaultTTL)
+		before := d.master.dials.Load()
+		d.master.work(13 * time.Second)
+		if got := d.master.dials.Load() - before; got > 32 {
+			t.Errorf("got %d handshakes, want at most 32", got)
+		}
+	})
+}
+
 func TestTheErrorsOfAScriptThatLeavesItsBatch(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		d := newDeployment(t, "cluster", 0, time.Millisecond)

@@ -19,6 +19,12 @@ func congestionMutants() []mutant {
 		in("a cluster has no batches", "redis/goredis/open.go", "c.AddHook(newBatchScripts(c))", "", freeze),
 		in("a slow server gets more connections", pools, " || c.slow()", "", rules),
 		in("a frozen shard makes batches larger", pools, "&& c.fast()", "&& false", rules),
+		in("a frozen shard blocks every renewal", batch, "gather.Urgent(ctx)", "false",
+			suite{"redis/goredis", "TestLeasesOutliveAFrozenShardBehindAProxy"}),
+		in("every renewal dials", "redis/redis.go", " && b.mayExpireSoon(c)", "",
+			suite{"redis/goredis", "TestRenewalsShareBatchesDuringAFreeze"}),
+		in("late renewals dial a frozen master", batch, " && h.responsive()", "",
+			suite{"redis/goredis", "TestRenewalsShareBatchesDuringAFreeze"}),
 		in("a script gets another request's error", batch, "return unanswered(ctx)", "return context.Cause(ctx)",
 			suite{"redis/goredis", "TestTheErrorsOfAScriptThatLeavesItsBatch"}),
 	}
