@@ -2,6 +2,7 @@
 package gather
 
 import (
+	"cmp"
 	"context"
 	"runtime"
 	"sync"
@@ -32,6 +33,10 @@ type Gatherer[R any] struct {
 	//
 	// One call of each kind is always allowed, so that other users of the pool can't starve the Gatherer.
 	Congested func(batch bool) bool
+
+	// Patience, if not 0, replaces the constant patience. If it is below the round trip, requests wait
+	// less for their batch, and the batches use more connections.
+	Patience time.Duration
 
 	yielder yielder
 
@@ -125,7 +130,7 @@ func (g *Gatherer[R]) finish(inFlight *int) {
 // send sends batches until nobody waits.
 func (g *Gatherer[R]) send() {
 	for batch := g.next(); len(batch) > 0; batch = g.next() {
-		relief := time.AfterFunc(patience, g.send)
+		relief := time.AfterFunc(cmp.Or(g.Patience, patience), g.send)
 		g.exchange(batch)
 		g.finish(&g.batches)
 		for _, q := range batch {

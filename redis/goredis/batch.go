@@ -60,8 +60,14 @@ type batchScripts struct {
 // HELLO of new connections, which can be two seconds apart.
 const responsiveFor = 3 * time.Second
 
+// clusterPatience lets a distant master have more batches in flight, for which its pool has room. With
+// the gatherer's default, a master 20 ms away is a fifth slower than with a connection for each script.
+const clusterPatience = 6 * time.Millisecond
+
 func newBatchScripts(master *goredis.Client) *batchScripts {
-	return &batchScripts{gatherer: NewNode(master).(*node).gatherer}
+	g := NewNode(master).(*node).gatherer
+	g.Patience = clusterPatience
+	return &batchScripts{gatherer: g}
 }
 
 // ProcessHook implements goredis.Hook.

@@ -143,6 +143,34 @@ func TestADistantClientKeepsUp(t *testing.T) {
 	})
 }
 
+func TestABatchForAClusterDoesNotWaitForEarlierOnes(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const trip = 40 * time.Millisecond
+		n := newDeployment(t, "cluster", 0, trip).connect(t)
+		var delayed atomic.Int64
+		for range 40 { // the earlier bursts open the connections
+			delayed.Store(0)
+			var calls sync.WaitGroup
+			for range 10 {
+				calls.Go(func() {
+					began := time.Now()
+					if err := runCheap(t.Context(), n, "a"); err != nil {
+						t.Error(err)
+					}
+					if time.Since(began) > trip+trip/4 {
+						delayed.Add(1)
+					}
+				})
+				time.Sleep(700 * time.Microsecond)
+			}
+			calls.Wait()
+		}
+		if got := delayed.Load(); got > 0 {
+			t.Errorf("got %d requests that waited over %v for their batch, want none", got, trip/4)
+		}
+	})
+}
+
 func TestShortLeasesOutliveDeadConnectionsUnderLoad(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		d := newDeployment(t, "cluster", 2*time.Millisecond, 20*time.Millisecond)

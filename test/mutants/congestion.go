@@ -17,6 +17,8 @@ func congestionMutants() []mutant {
 		in("abandoned requests fill a batch", gather, "g.waiting[0].ctx.Err() != nil", "false", lasting),
 		in("each request dials", pools, "pool.PendingRequests > 0 || ", "", freeze),
 		in("a cluster has no batches", "redis/goredis/open.go", "c.AddHook(newBatchScripts(c))", "", freeze),
+		in("a distant master has three batches in flight", batch, "g.Patience = clusterPatience", "",
+			suite{"redis/goredis", "TestABatchForAClusterDoesNotWaitForEarlierOnes"}),
 		in("a slow server gets more connections", pools, " || c.slow()", "", rules),
 		in("a frozen shard makes batches larger", pools, "&& c.fast()", "&& false", rules),
 		in("a frozen shard blocks every renewal", batch, "gather.Urgent(ctx)", "false",
