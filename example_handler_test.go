@@ -61,7 +61,7 @@ func ExampleLock_Do_overload() {
 		defer cancel()
 		switch err := lock.Do(ctx, reserve); {
 		case errors.Is(err, pawl.ErrHeld):
-			http.Error(w, "too busy, try again later", http.StatusTooManyRequests)
+			http.Error(w, "too busy, try again later", http.StatusConflict)
 		case err != nil:
 			http.Error(w, "the reservation failed", http.StatusInternalServerError)
 		}
@@ -72,5 +72,5 @@ func ExampleLock_Do_overload() {
 	answer := httptest.NewRecorder()
 	handler(answer, httptest.NewRequest("POST", "/stock/42", nil))
 	fmt.Println(answer.Code)
-	// Output: 429
+	// Output: 409
 }
