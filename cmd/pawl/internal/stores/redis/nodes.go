@@ -76,6 +76,7 @@ func withSlots(ctx context.Context, servers []*server) []*server {
 // report them. The documented ACL permits CLUSTER SLOTS, but not CLUSTER INFO.
 func (s *server) slotOwners(ctx context.Context) map[string]bool {
 	owners := map[string]bool{}
+	//lint:ignore SA1019 Redis 6.2 has no CLUSTER SHARDS, and go-redis routes by this reply.
 	for _, slots := range s.rdb.ClusterSlots(ctx).Val() {
 		if len(slots.Nodes) > 0 {
 			owners[slots.Nodes[0].Addr] = true
