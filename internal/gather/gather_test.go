@@ -130,6 +130,7 @@ func TestEachReturnsAtHisOwnDeadline(t *testing.T) {
 		all.Go(func() { leave(9, takes*3/2) }) // before it is answered
 		all.Go(func() { ask(t, g, 10, 2*takes) })
 		all.Wait()
+		synctest.Wait() // callers that time out return before their senders
 		for _, batch := range s.many {
 			if slices.Contains(batch, 8) {
 				t.Errorf("got batches of %v: 8 had left before", s.many)
@@ -200,6 +201,7 @@ func TestRequestsShareABatchWhileThePoolIsCongested(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		all.Wait()
+		synctest.Wait() // callers that time out return before their senders
 		if want := [][]int{{1}, {2, 3, 4, 5}}; !slices.Equal(s.alone, []int{0}) || !slices.EqualFunc(s.many, want, slices.Equal) {
 			t.Errorf("got %v alone and the batches %v, want [0] and %v", s.alone, s.many, want)
 		}
