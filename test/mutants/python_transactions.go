@@ -14,6 +14,7 @@ func pythonTransactionMutants() []mutant {
 		in(block, "fences only the first key", "for lease in self._leases:", "for lease in self._leases[:1]:"),
 		in(databases, "forgets a second engine", `listen(session, "before_commit", reject)`, "pass"),
 		in(databases, "joins Django's transaction", "durable=True", "durable=False"),
+		in(databases, "hangs in SQLAlchemy after a cancellation", `driver == "asyncpg"`, `driver == ""`),
 		in("_held.py", "commits after a loss", "self.check()\n        self._committing", "self._committing"),
 		in("_held.py", "denies its commit", "if self._committing:", "if False:"),
 		in("_tasks.py", "interrupts its commit", " or self._is_committing()", ""),

@@ -170,6 +170,15 @@ class SQLAlchemy(Checks):
                 with self.lock.transaction(sessionmaker(outer, join_transaction_mode="create_savepoint")):
                     self.assertEqual(outer.exec_driver_sql("SHOW lock_timeout").scalar(), "0")
 
+    @unittest.skipIf(sqlalchemy.__version__.startswith("1."), "join_transaction_mode is new in 2.0")
+    def test_nested_blocks_share_a_tests_connection(self):
+        for dialect in ("postgres", "mysql"):
+            with self.subTest(dialect), ENGINES[dialect].begin() as outer:
+                sessions = sessionmaker(outer, join_transaction_mode="create_savepoint")
+                with self.lock.transaction(sessions), self.client.mutex("x").transaction(sessions) as inner:
+                    self.insert(inner)
+            self.assertEqual(self.committed(dialect), 1)
+
     def test_a_second_engine_is_rejected_even_if_the_work_continues(self):
         def read(session):
             with self.assertRaisesRegex(RuntimeError, "second engine"), session.no_autoflush:
@@ -290,6 +299,38 @@ class Tasks(Checks, unittest.IsolatedAsyncioTestCase):
             with self.assertRaisesRegex(RuntimeError, "ended inside the block"):
                 async with self.lock.transaction(pool) as db:
                     await db.execute("ROLLBACK")
+
+    async def test_the_connection_closes_under_a_cancelled_statement(self):
+        sleep = "SELECT pg_sleep(600)"
+        sleeping = "FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'"
+        sleep_in_commit = f"DECLARE late CURSOR WITH HOLD FOR {sleep}"
+
+        async def work(db, sql):
+            async with self.lock.transaction(db) as target:
+                for statement in (INSERT, sql):
+                    await target.execute(statement if db is pool else text(statement))
+
+        engine = create_async_engine(ENGINES["postgres"].url.set(drivername="postgresql+asyncpg"))
+        self.addAsyncCleanup(engine.dispose)
+        sessions = sessionmaker(engine, class_=AsyncSession)
+        async with asyncpg.create_pool(POSTGRES, min_size=1, max_size=1) as pool:
+            for db, sql in [
+                (pool, sleep),
+                (pool, sleep_in_commit),
+                (sessions, sleep),
+                (engine, sleep_in_commit),
+            ]:
+                task = asyncio.create_task(work(db, sql))
+                # This blocks the loop until the backend has gone, so the task is cancelled before it knows.
+                while not execute("postgres", f"SELECT pg_terminate_backend(pid, 60000) {sleeping}"):
+                    self.assertFalse(task.done())
+                    await asyncio.sleep(0.01)
+                task.cancel()
+                await asyncio.wait([task], timeout=30)
+                self.assertTrue(task.cancelled(), (db, sql, task))
+                self.assertEqual(self.committed(), 0)
+                await work(db, "SELECT 1")
+                self.assertEqual(self.committed(), 1)
 
     async def test_a_mocked_lease_still_reports_its_loss(self):
         lease = mock.Mock(**{"_release_operation.return_value": None})

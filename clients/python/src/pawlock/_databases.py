@@ -12,11 +12,10 @@ from contextlib import (
     ExitStack,
     asynccontextmanager,
     contextmanager,
-    suppress,
 )
 from typing import Any, NamedTuple, NoReturn
 
-from . import _cursors
+from . import _asyncpg, _cursors
 
 # The keys are the names that SQLAlchemy and Django use.
 DIALECTS = {"postgresql": "postgres", "mysql": "mysql", "mariadb": "mysql", "sqlite": "sqlite"}
@@ -48,7 +47,7 @@ def async_begin_of(db: Any) -> AsyncBegin | None:
         return _async_sqlalchemy
     if _is(db, "psycopg_pool", "AsyncConnectionPool"):
         return _async_psycopg
-    return _asyncpg if _is(db, "asyncpg", "Pool") else None
+    return _asyncpg_pool if _is(db, "asyncpg", "Pool") else None
 
 
 def _is(db: Any, module: str, name: str) -> bool:
@@ -68,8 +67,14 @@ def _sqlalchemy(db: Any, what: str) -> Iterator[Begun]:
 
 @asynccontextmanager
 async def _async_sqlalchemy(db: Any, what: str) -> AsyncIterator[Begun]:
-    async with db.begin() as target:
-        yield _begun_in_sqlalchemy(target, what)
+    with ExitStack() as until_ended:
+        async with db.begin() as target:
+            begun = _begun_in_sqlalchemy(target, what)
+            connection = await target.connection() if _cursors.is_session(target) else target
+            if connection.dialect.driver == "asyncpg":
+                pooled = await connection.get_raw_connection()
+                until_ended.enter_context(_asyncpg.watch(pooled.driver_connection))
+            yield begun
 
 
 def _begun_in_sqlalchemy(target: Any, what: str) -> Begun:
@@ -156,14 +161,6 @@ def _tuple_cursor(connection: Any) -> Any:
 
 
 @asynccontextmanager
-async def _asyncpg(pool: Any, _what: str) -> AsyncIterator[Begun]:
-    async with pool.acquire() as connection:
-        try:
-            async with connection.transaction():
-                yield Begun(connection, connection, "postgres")
-        finally:
-            # If a statement follows the server's timeout message, asyncpg closes the connection without
-            # freeing its slot in the pool. terminate frees it. InterfaceError means that it is already free.
-            with suppress(sys.modules["asyncpg"].InterfaceError):
-                if connection.is_closed():
-                    connection.terminate()
+async def _asyncpg_pool(pool: Any, _what: str) -> AsyncIterator[Begun]:
+    async with _asyncpg.borrow(pool) as connection, connection.transaction():
+        yield Begun(connection, connection, "postgres")

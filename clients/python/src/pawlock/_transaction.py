@@ -77,7 +77,7 @@ def _run(lock: Any, begin: _databases.Begin, db: Any) -> Iterator[Any]:
         _Opening(begun, held).run(begun.cursor)
         with as_current(*_leases_of(held)):
             yield begun.target
-        _prepare_commit(begun.cursor, begun.dialect, held)
+        _prepare_commit(begun.cursor, begun, held)
         held._begin_commit()
 
 
@@ -90,13 +90,13 @@ async def _run_async(lock: Any, begin: _databases.AsyncBegin, db: Any) -> AsyncI
                 with as_current(*_leases_of(held)):
                     yield begun.target
                 if _cursors.is_sqlalchemy(begun.cursor):
-                    await begun.cursor.run_sync(_prepare_commit, begun.dialect, held)
+                    await begun.cursor.run_sync(_prepare_commit, begun, held)
                 else:
-                    await _Closing(begun.dialect, held).run_async(begun.cursor)
+                    await _Closing(begun, held).run_async(begun.cursor)
                 held._begin_commit()
 
 
-def _prepare_commit(db: Any, dialect: str, held: Held) -> None:
+def _prepare_commit(db: Any, begun: Begun, held: Held) -> None:
     """Send a session's pending writes, and raise an error unless a commit would store the block's work."""
     if _cursors.is_sqlalchemy(db) and not db.in_transaction():
         raise _ended_early(held)
@@ -104,11 +104,11 @@ def _prepare_commit(db: Any, dialect: str, held: Held) -> None:
     if _cursors.is_session(db):
         db.flush()  # The commit would do so, but only after the last check of the lock.
         has_hooks = bool(db.dispatch.before_commit)
-    _Closing(dialect, held, keep_marker=has_hooks).run(db)
+    _Closing(begun, held, keep_marker=has_hooks).run(db)
 
     def check_again(session: Any) -> None:
         session.flush()
-        _Closing(dialect, held).run(session)
+        _Closing(begun, held).run(session)
 
     if has_hooks:  # They can catch a SQL error too. The hook that is added last runs last.
         _databases.listen(db, "before_commit", check_again, once=True)
@@ -149,16 +149,17 @@ class _Opening(Statements):
         for lease in self._leases:
             yield from Guard(self._dialect, None, lease.key, lease.token, shared=False)._steps(cursor)
         if self._dialect != "postgres":
-            yield SAVEPOINT_MARKER
+            yield _savepoint(self._held, self._in_test)
         self._held.check()  # The wait for a connection, or for the fence's row, may have outlasted the lease.
 
 
 class _Closing(Statements):
     """Fails unless the fenced transaction is still open, and can commit."""
 
-    def __init__(self, dialect: str, held: Held, keep_marker: bool = False) -> None:
-        super().__init__(dialect)
+    def __init__(self, begun: Begun, held: Held, keep_marker: bool = False) -> None:
+        super().__init__(begun.dialect)
         self._held, self._keep_marker = held, keep_marker
+        self._savepoint = _savepoint(held, begun.in_test)
 
     def _steps(self, cursor: Any) -> Steps[None]:
         if self._dialect == "postgres":
@@ -167,13 +168,18 @@ class _Closing(Statements):
                 raise _ended_early(self._held)
             return
         try:
-            yield f"RELEASE {SAVEPOINT_MARKER}"
+            yield f"RELEASE {self._savepoint}"
         except Exception as error:
             if _cursors.is_mysql_error(error, 1305) or "no such savepoint" in str(error):
                 raise _ended_early(self._held) from error
             raise
         if self._keep_marker:
-            yield SAVEPOINT_MARKER
+            yield self._savepoint
+
+
+def _savepoint(held: Held, in_test: bool) -> str:
+    """In a test, nested blocks share a transaction, and MySQL replaces a savepoint that has the same name."""
+    return f"{SAVEPOINT_MARKER}_{id(held)}" if in_test else SAVEPOINT_MARKER
 
 
 def _ended_early(held: Held) -> RuntimeError:

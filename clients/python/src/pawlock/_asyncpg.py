@@ -1,0 +1,73 @@
+"""Keeps a transaction on asyncpg from hanging when its connection closes.
+
+After a cancelled statement, asyncpg waits for that statement's response before it rolls back or closes. Up
+to version 0.31 it waits forever if the connection is lost (https://github.com/MagicStack/asyncpg/issues/1356).
+max_hold makes that likely, because it cancels the task just when the server's timeout ends the session.
+No public method ends the wait, so this module uses private ones, and only those of the affected versions.
+"""
+
+import asyncio
+import sys
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
+from typing import Any
+
+LAST_AFFECTED_VERSION = (0, 31)
+POLL_SECONDS = 0.5
+CLOSE_SECONDS = 2  # An orderly close counts as closed too, and needs time to cancel its statement.
+
+
+class ClosedWhileCancellingError(ConnectionError):
+    """The connection has closed before a cancelled statement got its response."""
+
+
+@asynccontextmanager
+async def borrow(pool: Any) -> AsyncIterator[Any]:
+    """Like pool.acquire, but it ends, and frees its slot, even if the connection closes."""
+    async with pool.acquire() as connection:
+        protocol = connection._protocol if _is_affected() else None
+        with watch(connection):
+            try:
+                yield connection
+            except ClosedWhileCancellingError as error:
+                raise (error.__context__ or error) from None  # The reason for the rollback matters more.
+            finally:
+                # The pool would wait too, but after a failure it would close the slot's next connection.
+                if protocol:
+                    with suppress(OSError):
+                        await protocol._wait_for_cancellation()
+                _free_slot_if_closed(connection)
+
+
+@contextmanager
+def watch(connection: Any) -> Iterator[None]:
+    """Within the block, a wait for a cancelled statement fails soon after the connection has closed."""
+    watcher = asyncio.create_task(_fail_wait_after_close(connection._protocol)) if _is_affected() else None
+    try:
+        yield
+    finally:
+        if watcher:
+            watcher.cancel()
+
+
+def _is_affected() -> bool:
+    major, minor = sys.modules["asyncpg"].__version__.split(".")[:2]
+    return (int(major), int(minor)) <= LAST_AFFECTED_VERSION
+
+
+async def _fail_wait_after_close(protocol: Any) -> None:
+    while not protocol.is_closed():
+        await asyncio.sleep(POLL_SECONDS)
+    await asyncio.sleep(CLOSE_SECONDS)
+    # A query's first step yields the future that the others wait for. If there is none, the query fails.
+    with closing(protocol.query("", None)) as query, suppress(Exception):
+        response = query.send(None)
+        response.set_exception(ClosedWhileCancellingError("the database connection has closed"))
+        response.exception()  # Otherwise asyncio would log it if nobody waits.
+
+
+def _free_slot_if_closed(connection: Any) -> None:
+    """If a statement follows a timeout message, asyncpg closes the connection but keeps its slot."""
+    with suppress(sys.modules["asyncpg"].InterfaceError):  # The slot is already free.
+        if connection.is_closed():
+            connection.terminate()
