@@ -15,9 +15,9 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// The comment above each transcript in troubleshooting.md names an incident. The test causes that
+// The comment above each transcript on these pages names an incident. The test causes that
 // incident, types the commands, and compares their output with the page. With -v it logs the output.
-func TestTroubleshootingShowsRealOutput(t *testing.T) {
+func TestTheTranscriptsShowRealOutput(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds the CLI, and waits for its timeouts")
 	}
@@ -27,15 +27,25 @@ func TestTroubleshootingShowsRealOutput(t *testing.T) {
 		t.Fatal(err)
 	}
 	transcripts := make(map[string][]block)
-	for _, b := range blocks(read(t, "../..", "docs/guides/troubleshooting.md")) {
-		if b.lang == "console" {
-			transcripts[b.mark] = append(transcripts[b.mark], b)
+	for _, page := range []string{"guides/troubleshooting.md", "guides/commands.md", "reference/configuration.md", "reference/doctor.md"} {
+		for _, b := range blocks(read(t, "../..", "docs/"+page)) {
+			if b.lang == "console" {
+				transcripts[b.mark] = append(transcripts[b.mark], b)
+			}
 		}
 	}
 	for name, cause := range map[string]func(*incident){
 		"a job on two machines": func(in *incident) { in.script("report.sh", "echo sending the report") },
 		"a hung holder":         func(in *incident) { in.queue("deploy", 1) },
 		"a long queue":          func(in *incident) { in.queue("export", 3) },
+		"a plain server":        func(*incident) {},
+		"a cache server": func(in *incident) {
+			in.enter(`redis-cli -u "$PAWL_URL" CONFIG SET maxmemory 100mb`)
+			in.enter(`redis-cli -u "$PAWL_URL" CONFIG SET maxmemory-policy allkeys-lru`)
+		},
+		"a configuration file": func(in *incident) {
+			in.write("config.toml", blocks(read(in.t, "../..", "docs/reference/configuration.md"))[0].text)
+		},
 		"a deleted key": func(in *incident) {
 			in.script("import.sh", `redis-cli -u "$PAWL_URL" FLUSHALL >/dev/null; exec sleep 120`)
 		},
@@ -50,7 +60,7 @@ func TestTroubleshootingShowsRealOutput(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if len(shown) == 0 {
-				t.Fatal("the page has no transcript of this incident")
+				t.Fatal("no page has a transcript of this incident")
 			}
 			in := &incident{t: t, bin: bin, home: t.TempDir(), addr: testserver.StartRedis(t, testserver.RedisOptions{}).Addr}
 			cause(in)
@@ -60,11 +70,11 @@ func TestTroubleshootingShowsRealOutput(t *testing.T) {
 		})
 	}
 	for _, rest := range transcripts {
-		t.Errorf("line %d: no comment names a known incident for this transcript", rest[0].line)
+		t.Errorf("no comment names a known incident for this transcript:\n%s", rest[0].text)
 	}
 }
 
-// An incident is the operator's machine and Redis server in one section of the page.
+// An incident is the operator's machine and Redis server in one section of a page.
 type incident struct {
 	t               *testing.T
 	bin, home, addr string
@@ -76,8 +86,10 @@ func (in *incident) env() []string {
 	return []string{"PATH=" + in.bin + ":" + os.Getenv("PATH"), "HOME=" + in.home, "PAWL_URL=redis://" + in.addr}
 }
 
-func (in *incident) script(name, commands string) {
-	if err := os.WriteFile(filepath.Join(in.home, name), []byte("#!/bin/sh\n"+commands+"\n"), 0o755); err != nil {
+func (in *incident) script(name, commands string) { in.write(name, "#!/bin/sh\n"+commands+"\n") }
+
+func (in *incident) write(name, text string) {
+	if err := os.WriteFile(filepath.Join(in.home, name), []byte(text), 0o755); err != nil {
 		in.t.Fatal(err)
 	}
 }
@@ -140,6 +152,7 @@ func mask(output string) string {
 	for _, part := range []struct{ pattern, with string }{
 		{`\S+ pid \d+`, "PROCESS"},
 		{holderID, "ID"},
+		{`"seq":\d+,"time":"[^"]+"`, "WHEN"},
 		{`\b\d{16}\b`, "TOKEN"},
 		{`\b(\d[\d.]*(ms|s|m|h))+\b`, "DURATION"},
 		{`\d+ times?\b`, "N times"},
