@@ -52,6 +52,10 @@ const (
 
 // BenchmarkRecovery prints a Markdown table of how each store recovers from a freeze under load.
 // It is in this package because only the CLI's module can open every store. Pass -benchtime=1x.
+//
+// Callers take a new key, the read lock and the semaphore in turn, and release immediately. The
+// capacity is the rate of capacityCallers that run back to back. The time before freezeAt is the
+// control. A load has recovered when 99 % of its callers are again served within servedWithin.
 func BenchmarkRecovery(b *testing.B) {
 	fmt.Println("| store | callers per second | control: served | control: new connections | recovery in seconds: new keys, read lock, semaphore | lost leases | new connections |")
 	fmt.Println("|---|---|---|---|---|---|---|")

@@ -22,7 +22,18 @@ import (
 )
 
 // BenchmarkReleasedKeys locks and unlocks each key once, from 16 goroutines. It reports the bytes
-// that a key leaves, as the server counts them, and how long a list takes afterwards.
+// that a key leaves, as the server counts them, and how long a list takes afterwards. The bytes are:
+//
+//   - PostgreSQL: the table and its indexes, right after the run.
+//   - MariaDB: both tables and their indexes.
+//   - SQLite: the pages of the file.
+//   - NATS: the messages of the stream, as max_bytes counts them. Its files are larger.
+//   - ZooKeeper: the path and data of a node, without the server's own objects.
+//   - etcd: the used part of the database, before a compaction. No key is left.
+//   - Kubernetes: the Lease as JSON.
+//   - S3: the content of the object.
+//
+// Run it with:
 //
 //	go test ./cmd/pawl/internal/open -run '^$' -bench ReleasedKeys -benchtime 3000x
 func BenchmarkReleasedKeys(b *testing.B) {
