@@ -314,20 +314,25 @@ class Tasks(Checks, unittest.IsolatedAsyncioTestCase):
         self.addAsyncCleanup(engine.dispose)
         sessions = sessionmaker(engine, class_=AsyncSession)
         async with asyncpg.create_pool(POSTGRES, min_size=1, max_size=1) as pool:
-            for db, sql in [
-                (pool, sleep),
-                (pool, sleep_in_commit),
-                (sessions, sleep),
-                (engine, sleep_in_commit),
+            for db, sql, iterations in [
+                *((pool, sleep, iterations) for iterations in range(4)),
+                (pool, sleep_in_commit, 0),
+                (sessions, sleep, 0),
+                (engine, sleep_in_commit, 0),
             ]:
                 task = asyncio.create_task(work(db, sql))
-                # This blocks the loop until the backend has gone, so the task is cancelled before it knows.
+                # This blocks the loop until the backend has gone, so asyncpg does not know that yet.
                 while not execute("postgres", f"SELECT pg_terminate_backend(pid, 60000) {sleeping}"):
                     self.assertFalse(task.done())
                     await asyncio.sleep(0.01)
+                for _ in range(iterations):  # In one of these, asyncpg reads that the connection has closed.
+                    await asyncio.sleep(0)
                 task.cancel()
                 await asyncio.wait([task], timeout=30)
-                self.assertTrue(task.cancelled(), (db, sql, task))
+                self.assertTrue(task.done(), (db, sql, iterations))
+                if not task.cancelled():
+                    self.assertGreater(iterations, 0, task)
+                    self.assertIsInstance(task.exception(), (asyncpg.InterfaceError, asyncpg.PostgresError))
                 self.assertEqual(self.committed(), 0)
                 await work(db, "SELECT 1")
                 self.assertEqual(self.committed(), 1)

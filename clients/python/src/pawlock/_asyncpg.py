@@ -33,7 +33,7 @@ async def borrow(pool: Any) -> AsyncIterator[Any]:
                 raise (error.__context__ or error) from None  # The reason for the rollback matters more.
             finally:
                 # The pool would wait too, but after a failure it would close the slot's next connection.
-                if protocol:
+                if protocol and not protocol.is_closed():
                     with suppress(OSError):
                         await protocol._wait_for_cancellation()
                 _free_slot_if_closed(connection)
@@ -59,11 +59,13 @@ async def _fail_wait_after_close(protocol: Any) -> None:
     while not protocol.is_closed():
         await asyncio.sleep(POLL_SECONDS)
     await asyncio.sleep(CLOSE_SECONDS)
-    # A query's first step yields the future that the others wait for. If there is none, the query fails.
-    with closing(protocol.query("", None)) as query, suppress(Exception):
-        response = query.send(None)
-        response.set_exception(ClosedWhileCancellingError("the database connection has closed"))
-        response.exception()  # Otherwise asyncio would log it if nobody waits.
+    # The first step of each yields a future that others wait for, if there is one: that the cancellation
+    # has been sent, and that the statement has its response. The query fails before it sends anything.
+    for wait in (protocol._wait_for_cancellation(), protocol.query("", None)):
+        with closing(wait), suppress(Exception, asyncio.CancelledError):
+            future = wait.send(None)
+            future.set_exception(ClosedWhileCancellingError("the database connection has closed"))
+            future.exception()  # Otherwise asyncio would log it if nobody waits.
 
 
 def _free_slot_if_closed(connection: Any) -> None:
