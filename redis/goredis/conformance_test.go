@@ -1,13 +1,11 @@
 package goredis_test
 
 import (
-	"context"
 	"net"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/alicebob/miniredis/v2"
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
@@ -74,27 +72,6 @@ func TestConformanceInABubble(t *testing.T) {
 		TTL:    time.Second,
 		Prompt: time.Second, // the head of the line has as long to answer
 	})
-}
-
-// newMiniredis returns a server in this process whose keys expire by the clock,
-// fake or not.
-func newMiniredis(t testing.TB) *miniredis.Miniredis {
-	m := miniredis.NewMiniRedis()
-	m.ClockTTL(true)
-	t.Cleanup(m.Close)
-	return m
-}
-
-// dialMiniredis returns a client of the server that dial reaches.
-func dialMiniredis(t testing.TB, dial func() (net.Conn, error)) *goredis.Client {
-	rdb := goredis.NewClient(&goredis.Options{
-		Addr:            "127.0.0.1:1", // an address, not a name: go-redis looks names up
-		Protocol:        2,
-		DisableIdentity: true,
-		Dialer:          func(context.Context, string, string) (net.Conn, error) { return dial() },
-	})
-	t.Cleanup(func() { rdb.Close() })
-	return rdb
 }
 
 // A line connects clients to a server in this process.

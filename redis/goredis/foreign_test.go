@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/alicebob/miniredis/v2"
-
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
@@ -147,7 +145,7 @@ func TestAForeignHolderIsWaitedFor(t *testing.T) {
 func TestAForeignLockThatIsFreedInTimeIsGot(t *testing.T) { synctest.Test(t, freedInTime) }
 
 func freedInTime(t *testing.T) {
-	var servers []*miniredis.Miniredis
+	var servers []*bufferedMiniredis
 	var nodes []quorum.Node
 	for i := range 3 {
 		m := newMiniredis(t)
@@ -156,7 +154,7 @@ func freedInTime(t *testing.T) {
 		servers, nodes = append(servers, m), append(nodes, quorum.Node{Name: fmt.Sprint("n", i), Backend: b})
 	}
 	for name, test := range map[string]struct {
-		servers []*miniredis.Miniredis
+		servers []*bufferedMiniredis
 		b       driver.Backend
 	}{
 		"one server": {servers[:1], nodes[0].Backend},

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/alicebob/miniredis/v2"
 	"github.com/alicebob/miniredis/v2/proto"
 )
 
@@ -32,7 +31,7 @@ const hangingScript = "return 'a frozen shard'"
 type serialServer struct {
 	handshake, trip time.Duration
 
-	redis     *miniredis.Miniredis
+	redis     *bufferedMiniredis
 	cpu       chan struct{}
 	dials     atomic.Int64
 	deadUpTo  atomic.Int64 // connections from so many dials get no more replies
@@ -127,7 +126,7 @@ func (s *serialServer) reply(request string) string {
 	case words[0] == "sentinel", words[0] == "command":
 		return proto.Array()
 	}
-	c, err := s.redis.Dial()
+	c, err := s.redis.Miniredis.Dial() // one request needs no buffer
 	if err != nil {
 		return proto.Error(err.Error())
 	}

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/alicebob/miniredis/v2"
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl"
@@ -40,7 +39,7 @@ func bubble(t *testing.T, f func(*testing.T)) {
 }
 
 // overWire returns a client of m, and the wire of its connections.
-func overWire(t *testing.T, m *miniredis.Miniredis, o goredis.Options) (*goredis.Client, *wire.Wire) {
+func overWire(t *testing.T, m *bufferedMiniredis, o goredis.Options) (*goredis.Client, *wire.Wire) {
 	w := new(wire.Wire)
 	t.Cleanup(w.Close)
 	o.Addr, o.Protocol, o.DisableIdentity = "127.0.0.1:1", 2, true
@@ -131,7 +130,7 @@ func clientOn(t *testing.T, node redis.Node) *client {
 }
 
 // countedClient returns a client of m, its node and its wire.
-func countedClient(t *testing.T, m *miniredis.Miniredis) (*client, *counting, *wire.Wire) {
+func countedClient(t *testing.T, m *bufferedMiniredis) (*client, *counting, *wire.Wire) {
 	rdb, w := overWire(t, m, goredis.Options{PoolSize: 20})
 	node := &counting{Node: adapter.NewNode(rdb)}
 	return clientOn(t, node), node, w
