@@ -20,10 +20,16 @@ import (
 // still be served.
 type leavePlan struct {
 	inLongQueue bool          // the waiters ahead were once enough to take all permits. That is never so for a reader
+	metStall    bool          // the first response came later than stallThreshold
 	due         bool          // attempts now give up the place in the store's queue
 	lastPlace   int           // in the store's queue, for the caller's error
 	roundTrip   time.Duration // the shortest time that an attempt took
 }
+
+// stallThreshold is how late a first response must be to show that the store has stalled. The front of
+// its queue is then full of abandoned claims, so leaving frees no permit. The waiter stays, because
+// attempts to leave would delay the withdrawals of those claims, and with them the recovery.
+const stallThreshold = 600 * time.Millisecond
 
 // planLeaving records an attempt that found the key held, and returns how much longer w stays in the
 // store's queue. w stays until its final attempt has returned, so that the responses of an earlier
@@ -33,8 +39,14 @@ func (w *waiter) planLeaving(roundTrip time.Duration) time.Duration {
 		return never
 	}
 	p := &w.leaving
+	if firstResponse := p.lastPlace == 0; firstResponse {
+		p.metStall = w.waited() > stallThreshold
+	}
 	p.roundTrip = min(cmp.Or(p.roundTrip, roundTrip), roundTrip)
 	p.lastPlace = cmp.Or(w.answer.held.Place, p.lastPlace)
+	if p.metStall {
+		return never
+	}
 	p.inLongQueue = p.inLongQueue || p.lastPlace > w.claim.Capacity/w.claim.Weight
 	if !p.inLongQueue || !w.madeFinalTry {
 		return never

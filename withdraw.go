@@ -25,6 +25,7 @@ func (w *waiter) withdraw() {
 // response, or for the attempt's deadline, after which the store no longer grants it.
 func (w *waiter) withdrawInFlight(response <-chan workers.Reply[driver.Grant], deadline time.Duration) {
 	c, claim, mayArriveUntil, storedEarlier := w.lock.client, w.claim, w.mayArriveUntil, w.mayBeStored
+	leavesQueue := w.leaving.due && !w.hasUnansweredAttempt()
 	c.background(func() {
 		timer := time.NewTimer(deadline + lateSlack - c.now().At)
 		defer timer.Stop()
@@ -37,7 +38,7 @@ func (w *waiter) withdrawInFlight(response <-chan workers.Reply[driver.Grant], d
 				claim.Grant = r.Value
 			case unknown(r.Err):
 				mayArriveUntil = max(mayArriveUntil, deadline)
-			case leftNoTrace && !storedEarlier:
+			case leftNoTrace && !storedEarlier, leavesQueue && errors.Is(r.Err, driver.ErrHeld):
 				return
 			}
 		case <-timer.C:

@@ -99,6 +99,64 @@ func TestALateAttemptToLeaveIsNotInterruptedAndLeavesNothing(t *testing.T) {
 	})
 }
 
+func TestALateAttemptToLeaveReplacesTheWithdrawal(t *testing.T) {
+	for name, test := range map[string]struct {
+		firstErr, leavingErr error
+		withdraws            bool
+	}{
+		"held":                        {nil, nil, false},
+		"refused":                     {nil, driver.ErrRefused, true},
+		"after an unanswered attempt": {errReset, nil, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, 10*ms, func(s *scene) {
+				s.store.OnAcquire = func(ctx context.Context, c driver.Claim) (g driver.Grant, err error) {
+					end, _ := ctx.Deadline()
+					if left := time.Until(end); left > 990*ms && left < second { // the last caller's first attempt
+						err = test.firstErr
+					}
+					if !c.Queue {
+						time.Sleep(200 * ms)
+						err = test.leavingErr
+					}
+					if err != nil {
+						return g, err
+					}
+					return s.store.Backend.Acquire(ctx, c)
+				}
+				s.lastInALongQueue(time.Minute).finish()
+				before := s.store.removes.Load()
+				time.Sleep(second)
+				s.want("attempts to leave", int(s.store.tries.Load()), 1, 1)
+				s.want("claims", len(s.claims()), 1, 1)
+				if got := s.store.removes.Load() > before; got != test.withdraws {
+					s.Errorf("a withdrawal follows: got %v, want %v", got, test.withdraws)
+				}
+			})
+		})
+	}
+}
+
+func TestOnlyWaitersThatCameAfterAStallLeave(t *testing.T) {
+	play(t, 10*ms, func(s *scene) {
+		s.store.singleRoundTrip = true
+		s.block(time.Minute)
+		thaw := time.Now().Add(second)
+		s.store.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			time.Sleep(time.Until(thaw))
+			return s.store.Backend.Acquire(ctx, c)
+		}
+		l := semaphore(s.client())
+		during := s.offer(l, load{calls: 6, limit: 3 * second})
+		time.Sleep(2 * second)
+		after := s.offer(l, load{calls: 3, limit: 3 * second})
+		s.want("ErrHeld", during.finish().held+after.finish().held, 9, 9)
+		time.Sleep(second)
+		s.want("attempts to leave", int(s.store.tries.Load()), 3, 3)
+		s.want("claims", len(s.claims()), 1, 1)
+	})
+}
+
 func TestAWaiterThatHasLeftWithdrawsAnUnansweredAttempt(t *testing.T) {
 	play(t, 10*ms, func(s *scene) {
 		s.store.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {

@@ -60,6 +60,7 @@ func leavingMutants() []mutant {
 		which = "TestWhichWaitersLeaveTheQueue"
 		spell = "TestAWaiterIsServedAfterASlowSpell"
 	)
+	const stall, late = "TestOnlyWaitersThatCameAfterAStallLeave", "TestALateAttemptToLeaveReplacesTheWithdrawal"
 	return []mutant{
 		in(file, "a mutex leaves", "w.claim.Exclusive() || ", "", which),
 		in(file, "on every store", " || !w.lock.client.traits.SingleRoundTrip", "", which),
@@ -72,6 +73,11 @@ func leavingMutants() []mutant {
 		in(file, "by the slowest response", "min(cmp.Or(", "max(cmp.Or(", "TestOneSlowResponseDoesNotMakeAWaiterLeave"),
 		in(file, "no return to the queue", "if untilLeaving > 0 {", "if false {", spell),
 		in(file, "no withdrawal of an unanswered attempt", "w.hasUnansweredAttempt()", "false", "TestAWaiterThatHasLeftWithdrawsAnUnansweredAttempt"),
+		in(file, "right after a stall", "if p.metStall {", "if false {", stall),
+		in(file, "a long wait counts as a stall", "p.lastPlace == 0", "true", stall),
+		in("withdraw.go", "a withdrawal follows a late response", "w.leaving.due && ", "false && ", late),
+		in("withdraw.go", "a late response hides an unanswered attempt", " && !w.hasUnansweredAttempt()", "", late),
+		in("withdraw.go", "a refusal counts as leaving", "leavesQueue && errors.Is(r.Err, driver.ErrHeld)", "leavesQueue", late),
 		in("attempt.go", "with the caller's deadline", "withoutDeadline{ctx}", "w.ctx", "TestALateAttemptToLeaveIsNotInterruptedAndLeavesNothing"),
 		{"leaving in time: not on Redis", "redis/redis.go", []change{{"SingleRoundTrip:       true,", ""}}, suite{"redis/goredis", "TestAnOverloadedSemaphoreKeepsServing"}},
 	}
