@@ -40,7 +40,7 @@ func (w *waiter) planLeaving(roundTrip time.Duration) time.Duration {
 	}
 	p := &w.leaving
 	if firstResponse := p.lastPlace == 0; firstResponse {
-		p.metStall = w.waited() > stallThreshold
+		p.metStall = roundTrip > stallThreshold // a wait for the client's concurrency limit is no stall
 	}
 	p.roundTrip = min(cmp.Or(p.roundTrip, roundTrip), roundTrip)
 	p.lastPlace = cmp.Or(w.answer.held.Place, p.lastPlace)

@@ -157,6 +157,23 @@ func TestOnlyWaitersThatCameAfterAStallLeave(t *testing.T) {
 	})
 }
 
+func TestAWaitForTheConcurrencyLimitIsNoStall(t *testing.T) {
+	play(t, 10*ms, func(s *scene) {
+		s.store.singleRoundTrip = true
+		s.block(time.Minute)
+		c, err := pawl.New(s.store, &pawl.Options{ConcurrentAttempts: 1})
+		if err != nil {
+			s.Fatal(err)
+		}
+		defer c.Close()
+		s.offer(semaphore(s.client()), load{calls: 2, limit: 5 * second})
+		s.offer(c.ReadLock("k"), load{calls: 100, limit: 2 * second})
+		time.Sleep(ms)
+		s.offer(semaphore(c), load{calls: 1, limit: 4 * second}).finish()
+		s.want("attempts to leave", int(s.store.tries.Load()), 1, 1)
+	})
+}
+
 func TestAWaiterThatHasLeftWithdrawsAnUnansweredAttempt(t *testing.T) {
 	play(t, 10*ms, func(s *scene) {
 		s.store.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
