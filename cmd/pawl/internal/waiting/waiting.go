@@ -108,13 +108,17 @@ func Acquire(b driver.Backend, u *storeurl.URL, r Request, signals <-chan os.Sig
 	var teller sync.WaitGroup
 	teller.Go(func() { told = tellWaiting(wait, s, r, began) })
 	var watcher sync.WaitGroup
-	watcher.Go(func() { watch(wait, s, r, signals, cancel) })
+	var received os.Signal
+	watcher.Go(func() { received = watch(wait, s, r, signals, cancel) })
 
 	all, err := take(wait, client, r)
 	cause := context.Cause(ctx)
 	cancel(nil)
 	watcher.Wait()
 	teller.Wait()
+	if received != nil {
+		cause = Stopped{received} // watch may have taken it after cause was read
+	}
 	if err != nil {
 		waited := time.Since(began)
 		closeSoon(client, s)
@@ -152,8 +156,8 @@ func closeSoon(c *pawl.Client, s *store) {
 }
 
 // watch ends the waiting at a stop signal, or when the store has never
-// answered within r.storeWait(), unless a failover may be the reason.
-func watch(ctx context.Context, s *store, r Request, signals <-chan os.Signal, cancel context.CancelCauseFunc) {
+// answered within r.storeWait(), unless a failover may be the reason. It returns that signal, if any.
+func watch(ctx context.Context, s *store, r Request, signals <-chan os.Signal, cancel context.CancelCauseFunc) os.Signal {
 	reach := time.NewTimer(r.storeWait())
 	defer reach.Stop()
 	look := time.NewTimer(firstLook)
@@ -172,11 +176,11 @@ func watch(ctx context.Context, s *store, r Request, signals <-chan os.Signal, c
 	for {
 		select {
 		case <-ctx.Done():
-			return
+			return nil
 		case sig := <-signals:
 			if proc.Stops(sig) {
 				cancel(Stopped{sig})
-				return
+				return sig
 			}
 		case <-look.C:
 			if s.seen().answered {
@@ -184,12 +188,12 @@ func watch(ctx context.Context, s *store, r Request, signals <-chan os.Signal, c
 			}
 			if why := open.Look(ctx, s.target, lookTimeout); errors.Is(why, pawl.ErrUnsupported) {
 				cancel(why) // to try again is of no use
-				return
+				return nil
 			}
 		case <-reach.C:
 			if !s.seen().answered && !mayFailOver.Load() {
 				cancel(errUnreachable)
-				return
+				return nil
 			}
 		}
 	}
