@@ -80,13 +80,23 @@ func strike(at pausePoint, faults ...func(*sampleRun)) func(*sampleRun) string {
 			fault(r)
 		}
 		resume()
+		polltest.Until(r.t, "the transaction has ended", func() bool {
+			return r.number(fmt.Sprintf("SELECT pg_try_advisory_xact_lock(%d)::int", at)) == 1
+		})
+		r.proxy.Heal()
 		return r.await(call)
 	}
 }
 
-func eraseLocks(r *sampleRun)     { r.redis.Do("FLUSHALL") }
-func hangUp(r *sampleRun)         { r.ask("hang-up") }
-func dropConnection(r *sampleRun) { r.proxy.Cut() }
+func eraseLocks(r *sampleRun) { r.redis.Do("FLUSHALL") }
+func hangUp(r *sampleRun)     { r.ask("hang-up") }
+
+// dropConnection also holds back new connections until the transaction has ended. pgx sends a cancel
+// request when its connection breaks, and that could abort the commit just after the pause.
+func dropConnection(r *sampleRun) {
+	r.proxy.Blackhole()
+	r.proxy.Cut()
+}
 
 func noticeLoss(r *sampleRun) {
 	if got := r.ask("renew"); got != "lock-error" {

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
@@ -89,6 +90,9 @@ func (in *incident) env() []string {
 func (in *incident) script(name, commands string) { in.write(name, "#!/bin/sh\n"+commands+"\n") }
 
 func (in *incident) write(name, text string) {
+	// A process that is forked meanwhile would keep the file open, and a script could then not be run.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	if err := os.WriteFile(filepath.Join(in.home, name), []byte(text), 0o755); err != nil {
 		in.t.Fatal(err)
 	}
