@@ -27,6 +27,7 @@ func waitingMutants() []mutant {
 		in("ZooKeeper: tries pile up", "zookeeper/try.go", "a.overloaded(l, i, first)", "false", zooKeeper),
 		in("ZooKeeper: a burst or a writer rejects a try", "zookeeper/try.go", "old && long", "old || long", zooKeeper),
 		in("ZooKeeper: unread waiters don't count", "zookeeper/try.go", " + l.skipped", "", zooKeeper),
+		in("CLI: a signal with the grant is lost", cli, "if received != nil {", "if false {", suite{"cmd/pawl/internal/waiting", "TestAStopSignalThatArrivesWithTheGrantIsNotLost"}),
 		in("CLI: a failover ends the first wait", cli, " && !mayFailOver.Load()", "", failover),
 		in("CLI: a wrong address counts as a failover", cli, "r.MayFailOver(ctx, s.target)", "r.MayFailOver(ctx, s.target) || true", failover),
 		in("CLI: a sentinel with a password counts as down", discovery, " || answered(err)", "", responds),
