@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/alicebob/miniredis/v2 v2.41.0
-	github.com/pawlock/pawl v0.0.0-20270102025518-1bac3da944b9
+	github.com/pawlock/pawl v0.0.0-20270102094838-be2c0f4a564f
 	github.com/redis/go-redis/v9 v9.24.1
 )
 
