@@ -65,20 +65,6 @@ func ExampleOptions_maxHold() {
 	// Output: true max-hold
 }
 
-// A job that takes only a moment is not repeated by a machine whose clock is late.
-func ExampleOptions_minHold() {
-	store := new(memory.Store)
-	client, _ := pawl.New(memory.New(store), &pawl.Options{MinHold: time.Minute, Label: "worker 1"})
-	late, _ := pawl.New(memory.New(store), nil)
-	ctx := context.Background()
-	if err := client.Mutex("job").Do(ctx, func(context.Context, *pawl.Lease) error { return nil }); err != nil {
-		fmt.Println(err)
-	}
-	_, err := late.Mutex("job").TryAcquire(ctx)
-	fmt.Println(err)
-	// Output: pawl: acquire "job" (memory): held by worker 1
-}
-
 // A clean release frees the key at once; after a crash the store would keep it for a
 // minute more than the TTL.
 func ExampleOptions_grace() {
@@ -119,6 +105,7 @@ func ExampleLock_Acquire() {
 	if err != nil {
 		log.Fatal(err) // errors.Is says whether it is ErrHeld: who holds is in it
 	}
+	defer lease.Release(ctx)
 	fmt.Println("still held:", lease.Valid())
 	// Output: still held: true
 }
@@ -128,10 +115,11 @@ func ExampleLock_TryAcquire() {
 	client, _ := pawl.New(memory.New(nil), &pawl.Options{Label: "nightly"})
 	defer client.Close()
 	for range 2 {
-		_, err := client.Mutex("report").TryAcquire(context.Background())
+		lease, err := client.Mutex("report").TryAcquire(context.Background())
 		var held *pawl.HeldError
 		switch {
 		case err == nil:
+			defer lease.Release(context.Background())
 			fmt.Println("writing the report")
 		case errors.As(err, &held):
 			fmt.Println(held.Holder.Label, "is at it")

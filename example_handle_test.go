@@ -18,27 +18,34 @@ func ExampleLease_Detach() {
 	defer worker.Close()
 	ctx := context.Background()
 
-	work := func(handle string) {
+	queue := make(chan string, 1)
+
+	enqueue := func() error {
+		lease, err := web.Mutex("invoice/42").TryAcquire(ctx)
+		if err != nil {
+			return err
+		}
+		defer lease.Release(ctx) // does nothing after a successful Detach
+		handle, err := lease.Detach(ctx)
+		if err == nil {
+			queue <- handle
+		}
+		return err
+	}
+	work := func(handle string) error {
 		lease, err := worker.Resume(ctx, handle)
 		if err != nil {
-			fmt.Println("the job came too late:", err)
-			return
+			return err
 		}
 		defer lease.Release(ctx)
 		fmt.Println("paying", lease.Key())
+		return nil
 	}
 
-	lease, err := web.Mutex("invoice/42").TryAcquire(ctx)
-	if err != nil {
-		fmt.Println("409:", err)
-		return
+	if err := enqueue(); err != nil {
+		fmt.Println(err) // ErrHeld if the invoice already has a job
+	} else if err := work(<-queue); err != nil {
+		fmt.Println(err) // ErrLost if the job came too late
 	}
-	handle, err := lease.Detach(ctx)
-	if err != nil {
-		fmt.Println("503:", err)
-		lease.Release(ctx)
-		return
-	}
-	work(handle) // which has come through a queue
 	// Output: paying invoice/42
 }

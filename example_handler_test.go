@@ -17,7 +17,7 @@ import (
 func ExampleLock_TryAcquire_handler() {
 	client, _ := pawl.New(memory.New(nil), nil) // these options are valid
 	defer client.Close()
-	pay := func(context.Context) {}
+	pay := func(context.Context) error { return nil }
 
 	handler := func(w http.ResponseWriter, r *http.Request) {
 		lease, err := client.Mutex("invoice/42").TryAcquire(r.Context())
@@ -29,7 +29,12 @@ func ExampleLock_TryAcquire_handler() {
 			return
 		}
 		defer lease.Release(r.Context())
-		pay(lease.Context(context.WithoutCancel(r.Context()))) // a disconnect must not interrupt the payment
+		ctx := lease.Context(context.WithoutCancel(r.Context())) // a disconnect must not interrupt the payment
+		ctx, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
+		if err := pay(ctx); err != nil {
+			http.Error(w, "the payment is unconfirmed", http.StatusInternalServerError)
+		}
 	}
 
 	post := func() int {
@@ -57,13 +62,17 @@ func ExampleLock_Do_overload() {
 
 	handler := func(w http.ResponseWriter, r *http.Request) {
 		lock := client.With(pawl.Options{Wait: 2 * time.Second}).Mutex("stock/42")
-		ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
-		defer cancel()
-		switch err := lock.Do(ctx, reserve); {
+		err := lock.Do(r.Context(), func(ctx context.Context, lease *pawl.Lease) error {
+			ctx = lease.Context(context.WithoutCancel(ctx)) // a hang-up must not interrupt a commit
+			ctx, cancel := context.WithTimeout(ctx, 8*time.Second)
+			defer cancel()
+			return reserve(ctx, lease)
+		})
+		switch {
 		case errors.Is(err, pawl.ErrHeld):
 			http.Error(w, "too busy, try again later", http.StatusConflict)
 		case err != nil:
-			http.Error(w, "the reservation failed", http.StatusInternalServerError)
+			http.Error(w, "the reservation is unconfirmed", http.StatusInternalServerError)
 		}
 	}
 

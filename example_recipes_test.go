@@ -151,7 +151,8 @@ func ExampleClient_Once() {
 	for range 3 {
 		client, _ := pawl.New(memory.New(store), nil)
 		defer client.Close()
-		ran, err := client.Once("nightly report", 22*time.Hour).Do(ctx, func(ctx context.Context, _ *pawl.Lease) error {
+		jobs := client.With(pawl.Options{MaxHold: 6 * time.Hour}) // a hung run must not block later nights
+		ran, err := jobs.Once("nightly report", 22*time.Hour).Do(ctx, func(ctx context.Context, _ *pawl.Lease) error {
 			return writeReport(ctx)
 		})
 		fmt.Println(ran, err)
@@ -240,7 +241,7 @@ func ExampleLease_Revoked() {
 		for _, part := range parts {
 			select {
 			case <-lease.Revoked():
-				return nil // stop early; Do releases the lock
+				return errors.New("stopped before the " + part) // Do releases the lock
 			case <-ctx.Done():
 				return context.Cause(ctx)
 			default:
@@ -252,7 +253,7 @@ func ExampleLease_Revoked() {
 	fmt.Println(err)
 	// Output:
 	// wrote the first
-	// <nil>
+	// stopped before the second
 }
 
 // A writer goes on as a reader: nobody writes between the two.

@@ -17,7 +17,10 @@ type Job struct{ ID, Key, Handle string }
 // The period must be longer than the time in which the queue may deliver a job again.
 func lockFor(ctx context.Context, worker *pawl.Client, job Job) (*pawl.Lease, error) {
 	first, err := worker.Once("resumed/"+job.ID, 24*time.Hour).Do(ctx, func(context.Context, *pawl.Lease) error { return nil })
-	if first && err == nil {
+	if err != nil {
+		return nil, err
+	}
+	if first {
 		if lease, err := worker.Resume(ctx, job.Handle); !errors.Is(err, pawl.ErrLost) {
 			return lease, err
 		}

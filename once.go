@@ -25,7 +25,8 @@ type Once struct{ lock *Lock }
 // Once returns a [Once] on key, which allows one run per period. The argument every is the length
 // of the period.
 //
-//	ran, err := client.Once("report", 23*time.Hour).Do(ctx, sendReport)
+//	jobs := client.With(pawl.Options{MaxHold: 6 * time.Hour}) // a hung run must not block later ones
+//	ran, err := jobs.Once("report", 22*time.Hour).Do(ctx, sendReport)
 //
 // Using it returns [ErrInvalid] if the period is not positive or exceeds the store's limit. Valid
 // keys and the other errors are the same as for a [Lock].

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/etcd"
@@ -15,9 +17,12 @@ import (
 )
 
 func ExampleNew() {
+	redial := grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: 20 * time.Second}
+	redial.Backoff.MaxDelay = time.Second // by default, reconnecting after an outage can take two minutes
 	store, err := clientv3.New(clientv3.Config{
 		Endpoints:         []string{"etcd-1:2379", "etcd-2:2379", "etcd-3:2379"},
-		DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 2 * time.Second,
+		DialKeepAliveTime: 10 * time.Second,
+		DialOptions:       []grpc.DialOption{grpc.WithConnectParams(redial)},
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -41,6 +46,7 @@ func ExampleNew() {
 // The data is in the same etcd as the lock. The write has a condition that only the
 // holder meets, and etcd checks both in one transaction.
 func ExampleHeld() {
+	// In production, configure and close the clients as in the example of New.
 	store, err := clientv3.New(clientv3.Config{Endpoints: []string{"etcd-1:2379", "etcd-2:2379", "etcd-3:2379"}})
 	if err != nil {
 		log.Fatal(err)

@@ -1,7 +1,8 @@
 // Package certmagiclock adds pawl's locks to any [github.com/caddyserver/certmagic] storage, so
 // that only one of your machines orders a certificate while the others wait for it:
 //
-//	certmagic.Default.Storage = certmagiclock.New(certmagic.Default.Storage, client)
+//	shared := &certmagic.FileStorage{Path: "/mnt/shared/certs"} // any storage that all machines share
+//	certmagic.Default.Storage = certmagiclock.New(shared, client)
 //
 // If a machine dies while it gets a certificate, its lock is free after the TTL, by
 // default after 30 seconds.

@@ -19,7 +19,8 @@ func Example() {
 	}
 	defer client.Close()
 
-	certmagic.Default.Storage = certmagiclock.New(certmagic.Default.Storage, client)
+	shared := &certmagic.FileStorage{Path: "/mnt/shared/certs"} // any storage that all machines share
+	certmagic.Default.Storage = certmagiclock.New(shared, client)
 
 	ctx := context.Background()
 	if err := certmagic.Default.Storage.Lock(ctx, "issue_cert_example.com"); err != nil { // as certmagic does it

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
+	"github.com/google/uuid"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/adapters/gocronlock"
@@ -37,6 +38,9 @@ func ExampleLocker() {
 			return sendBills(locker.Context(ctx)) // ends if the lock is lost
 		}),
 		gocron.WithName("bills"),
+		gocron.WithEventListeners(gocron.AfterLockError(func(_ uuid.UUID, job string, err error) {
+			log.Printf("%s was skipped: %v", job, err) // gocron itself logs nothing, even in an outage
+		})),
 	)
 	if err != nil {
 		log.Fatal(err)
@@ -49,27 +53,4 @@ func ExampleLocker() {
 	}
 	<-sent
 	// Output: sending the bills
-}
-
-func ExampleElector() {
-	client, err := pawl.New(memory.New(nil), nil) // in production: Redis, or another store that all machines share
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer client.Close() // after the Shutdown
-	ctx := context.Background()
-
-	elector := new(gocronlock.Elector)
-	go client.Election("scheduler").Run(ctx, elector.Lead)
-	s, err := gocron.NewScheduler(gocron.WithDistributedElector(elector))
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer s.Shutdown()
-
-	for elector.IsLeader(ctx) != nil {
-		time.Sleep(time.Millisecond)
-	}
-	fmt.Println("this machine runs the jobs")
-	// Output: this machine runs the jobs
 }

@@ -10,14 +10,21 @@
 //			return sendBills(locker.Context(ctx)) // ends if the lock is lost
 //		}),
 //		gocron.WithName("bills"),
+//		gocron.WithEventListeners(gocron.AfterLockError(func(_ uuid.UUID, job string, err error) {
+//			log.Printf("%s was skipped: %v", job, err) // gocron itself logs nothing, even in an outage
+//		})),
 //	)
 //
 // A job's name is its lock key. For an unnamed job gocron uses the function's name, such as
-// main.main.func1, which can collide with a job in another program.
+// main.main.func1, so give each job its own name. Otherwise jobs that share a function, such as one
+// for each tenant, share a lock, and only one of them runs.
 //
 // A [Locker] suits jobs that are scheduled by the clock, such as cron jobs. A DurationJob counts
-// from the start of its scheduler, so it is due at a different time on each machine. For such
-// jobs, run the scheduler only on an elected leader, which needs no adapter:
+// from the start of its scheduler, so it is due at a different time on each machine. The same is
+// true of a job that queues under [gocron.WithLimitConcurrentJobs]: it runs twice if it waits for
+// longer than the minimum hold. A Locker also can't wait out a Redis quarantine, so all machines
+// skip the run that meets one. In these cases, run the scheduler only on an elected leader, which
+// needs no adapter:
 //
 //	err := client.Election("scheduler").Run(ctx, func(ctx context.Context, _ *pawl.Lease) error {
 //		s, err := gocron.NewScheduler(gocron.WithStopTimeout(time.Hour)) // longer than your longest job
@@ -29,6 +36,7 @@
 //			gocron.DurationJob(time.Hour),
 //			gocron.NewTask(refresh),
 //			gocron.WithContext(ctx), // cancels the task when leadership is lost
+//			// Each new leader runs the job again, so omit this line for a cron job.
 //			gocron.WithStartAt(gocron.WithStartImmediately()),
 //		)
 //		if err != nil {
@@ -117,11 +125,7 @@ func (l *Locker) Context(ctx context.Context) context.Context {
 }
 
 // An Elector runs all jobs on one machine, the leader. It implements [gocron.Elector]. Pass its
-// Lead method to an election, and shut the scheduler down before you stop the election:
-//
-//	elector := new(gocronlock.Elector)
-//	go client.Election("scheduler").Run(ctx, elector.Lead)
-//	s, err := gocron.NewScheduler(gocron.WithDistributedElector(elector))
+// Lead method to an election, and shut the scheduler down before you stop the election.
 //
 // Deprecated: Run the scheduler inside [pawl.Election.Run], as the package comment shows.
 // With an Elector, all machines skip a job that is due before the election is won. In addition,

@@ -42,7 +42,7 @@ Alternatively, use a --wait that is longer than the clock skew.
 
 pawl once runs the command as pawl run does, and stops it when the lock is lost.`,
 		Example: `  pawl once --every 55m --max-runtime 6h -E 0 bill -- ./bill.sh  # in every machine's crontab: 0 * * * *
-  pawl once --every 22h --wait 1m report -- ./report.sh
+  pawl once --every 22h --max-runtime 6h --wait 1m report -- ./report.sh
   pawl run -n report -- ./report.sh                      # a test run or rerun: does not start a period`,
 		ValidArgsFunction: p.completeRun,
 		RunE:              func(cmd *cobra.Command, args []string) error { return p.run(cmd, &f, args) },

@@ -55,8 +55,8 @@ PAWLOCK_SECRET as a bearer token.
 Locks are kept in the store, so none are lost if the server stops. Several servers can share one store.`,
 		Example: `  pawl serve                                     # local access only, at http://localhost:7295
 
-  echo "anna:$(openssl rand -hex 20)" >users     # allow remote access
-  pawl serve --listen :7295 --users users`,
+  (umask 077; echo "anna:$(openssl rand -hex 20)" >>users)
+  pawl serve --listen :7295 --users users        # allow remote access`,
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {

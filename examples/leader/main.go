@@ -9,6 +9,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"net/http"
@@ -63,7 +64,8 @@ func main() {
 		defer working.Store(nil)
 		return work(ctx, lease.Token())
 	})
-	if ctx.Err() == nil {
+	failed := err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, context.Cause(ctx))
+	if failed || ctx.Err() == nil {
 		log.Fatal("the election stopped: ", err)
 	}
 }

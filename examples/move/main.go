@@ -57,7 +57,7 @@ func main() {
 
 // carry makes all later tokens of the key greater than last.
 func carry(ctx context.Context, to driver.Backend, last pawl.Token) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute) // longer than a quarantine
 	defer cancel()
 	c := driver.Claim{Key: last.Key, ID: driver.NewIdentity("carry").Next(), Weight: 1, Capacity: 1}
 	c.TTL = min(time.Minute, to.Traits().MaxTTL)

@@ -4,7 +4,11 @@
 //	guard, err := fencefile.New("/var/lib/invoices/fence")
 //	...
 //	err = fence.Do(ctx, guard, "invoices", func(ctx context.Context) error {
-//		return exec.CommandContext(ctx, "rsync", "-a", "new/", "/srv/invoices").Run()
+//		cmd := exec.CommandContext(ctx, "rsync", "-a", "new/", "/srv/invoices")
+//		// Keep other writers out even if this process is killed. On Windows, omit these two lines.
+//		lock, _ := fencefile.LockFromContext(ctx)
+//		cmd.ExtraFiles = []*os.File{lock}
+//		return cmd.Run()
 //	})
 //
 // In a shell script, use the command "pawl fence check" instead.

@@ -193,14 +193,14 @@ func TestTheRightsInTheProtocolAreEnough(t *testing.T) {
 func aclRule(t *testing.T) []string { return aclRules(t)[0] }
 
 // aclRules returns the commands of docs/stores/redis.md that make the user of a lock, and
-// give it what a cluster takes.
+// give it what a cluster takes. It omits INFO, because locks must work without it.
 func aclRules(t *testing.T) (rules [][]string) {
 	doc, err := os.ReadFile("../../docs/stores/redis.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(doc)) {
-		if words := strings.Fields(line); len(words) > 3 && words[0] == "ACL" && words[1] == "SETUSER" && words[2] == "locker" {
+		if words := strings.Fields(strings.TrimSuffix(line, " +info\n")); len(words) > 3 && words[0] == "ACL" && words[1] == "SETUSER" && words[2] == "locker" {
 			rules = append(rules, words)
 		}
 	}

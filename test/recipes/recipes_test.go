@@ -91,7 +91,7 @@ func startCron(ctx context.Context, client *pawl.Client, sendBills func(context.
 	c := cron.New()
 	c.AddFunc("0 3 * * *", func() {
 		for range 30 {
-			ran, err := client.Once("bills", 22*time.Hour).Do(ctx, sendBills)
+			ran, err := client.With(pawl.Options{MaxHold: 6 * time.Hour}).Once("bills", 22*time.Hour).Do(ctx, sendBills)
 			if err != nil {
 				log.Print(err)
 			}
@@ -202,6 +202,7 @@ func leadGocron(ctx context.Context, client *pawl.Client, refresh func(context.C
 			gocron.DurationJob(time.Hour),
 			gocron.NewTask(refresh),
 			gocron.WithContext(ctx), // cancels the task when leadership is lost
+			// Each new leader runs the job again, so omit this line for a cron job.
 			gocron.WithStartAt(gocron.WithStartImmediately()),
 		)
 		if err != nil {
@@ -248,7 +249,9 @@ func TestGocronRunsOnTheLeader(t *testing.T) {
 func schedule(ctx context.Context, client *pawl.Client, queue asynq.RedisConnOpt, opts *asynq.SchedulerOpts, spec string) error {
 	err := client.Election("scheduler").Run(ctx, func(ctx context.Context, _ *pawl.Lease) error {
 		s := asynq.NewScheduler(queue, opts)
-		s.Register(spec, asynq.NewTask("bills", nil)) // for example "0 3 * * *"
+		if _, err := s.Register(spec, asynq.NewTask("bills", nil)); err != nil { // for example "0 3 * * *"
+			return err
+		}
 		if err := s.Start(); err != nil {
 			return err
 		}

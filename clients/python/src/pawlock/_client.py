@@ -210,10 +210,12 @@ class Client:
         or runs are skipped. Acquiring raises LockHeldError if the job has already started in this period::
 
             try:
-                with client.once("report", every=timedelta(hours=23)):
-                    send_report()
+                lease = client.once("report", every=timedelta(hours=22), max_hold=6 * 3600).acquire()
             except pawlock.LockHeldError:
                 print("skipped")
+            else:
+                with lease:
+                    send_report()
 
         A failed run also counts, unless you call lease.allow_retry(). Durations are seconds or a timedelta.
         The other options and errors are the same as for mutex, except that wait defaults to 0.

@@ -11,9 +11,9 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// aclRule returns the rule that docs/stores/redis.md gives to a user of locks.
+// aclRule returns the rule that docs/stores/redis.md gives to a user of locks, without the optional INFO.
 func aclRule(t *testing.T) []string {
-	return documentedRule(t, "locker on")
+	return slices.DeleteFunc(documentedRule(t, "locker on"), func(word string) bool { return word == "+info" })
 }
 
 // documentedRule returns the ACL SETUSER command of docs/stores/redis.md whose arguments begin with start.
