@@ -33,7 +33,7 @@ import (
 var wait, ttl, reportInterval = seconds("WAIT_SECONDS", "20"), seconds("TTL_SECONDS", "30"), seconds("REPORT_SECONDS", "10")
 
 // Without these timeouts, a process that freezes in its transaction blocks the next holder's fence.
-var setTimeouts = fmt.Sprintf(`SELECT set_config(name, '%[1]dms', true)
+var setTimeouts = fmt.Sprintf(`SELECT set_config(name, '0', true) AS cleared, set_config(name, '%[1]dms', true)
 	FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout', 'tcp_user_timeout', 'lock_timeout']) name,
 		current_setting(name, true) setting
 	WHERE (CASE WHEN setting ~ '[a-z]' THEN setting ELSE setting || 'ms' END)::interval NOT BETWEEN '1ms' AND '%[1]dms'`, ttl.Milliseconds()/2)

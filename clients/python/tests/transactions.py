@@ -21,12 +21,13 @@ import sqlalchemy
 from django.db import connections, transaction
 from sqlalchemy import text
 from sqlalchemy.event import listen
-from sqlalchemy.exc import InternalError
+from sqlalchemy.exc import InternalError, OperationalError
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import declarative_base, scoped_session, sessionmaker
 
 from pawlock import (
     DeadlockError,
+    LockHeldError,
     LockLostError,
     MemoryClient,
     PawlError,
@@ -115,6 +116,13 @@ class SQLAlchemy(Checks):
             session.flush()
             session.execute(text("ROLLBACK"))
 
+        def start_over(session):
+            if not session.in_nested_transaction():
+                session.begin_nested().commit()
+                roll_back(session)
+                session.execute(text("BEGIN"))
+                session.begin_nested()
+
         def fail_in_a_savepoint(session):
             with suppress(sqlalchemy.exc.IntegrityError), session.begin_nested():
                 session.execute(text(INSERT))
@@ -130,6 +138,7 @@ class SQLAlchemy(Checks):
             ("a commit and a loss", lambda session: (session.commit(), self.lose()), (RuntimeError, 1)),
             ("a hook's lock error", at("before_commit", self.nest), (RuntimeError, 0)),
             ("a hook's rollback", at("before_commit", roll_back), (RuntimeError, 0)),
+            ("a hook's rollback between savepoints", at("before_commit", start_over), (RuntimeError, 0)),
         ]:
             for dialect, engine in ENGINES.items():
                 with self.subTest(name, dialect=dialect):
@@ -142,6 +151,26 @@ class SQLAlchemy(Checks):
 
         listen(sessions := sessionmaker(ENGINES["postgres"]), "before_commit", careless)
         self.assertEqual(self.outcome(sessions), (InternalError, 0))
+
+    def test_a_hook_may_use_a_savepoint_and_the_session_may_be_reused(self):
+        def audit(session):
+            if not session.in_nested_transaction():
+                with session.begin_nested():
+                    session.execute(text("SELECT 1"))
+
+        for dialect, engine in ENGINES.items():
+            listen(sessions := sessionmaker(engine), "before_commit", audit)
+            with self.lock.transaction(sessions) as session:
+                self.insert(session)
+            with session.begin():
+                session.add(Account(id=2))
+            self.assertEqual(self.committed(dialect), 2)
+
+    def test_only_a_block_that_has_started_counts_as_a_run(self):
+        once, down = self.client.once("job", every=3600), sqlalchemy.create_engine(URLS["sqlite"] + "/absent")
+        self.assertEqual(self.outcome(down, lock=once), (OperationalError, 0))
+        self.assertEqual(self.outcome(self.sessions, lambda _: 1 / 0, lock=once), (ZeroDivisionError, 0))
+        self.assertEqual(self.outcome(self.sessions, lock=once), (LockHeldError, 0))
 
     def test_no_work_starts_after_a_loss(self):
         listen(sessions := sessionmaker(ENGINES["postgres"]), "after_begin", self.lose)

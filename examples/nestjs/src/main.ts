@@ -18,7 +18,7 @@ const TTL_MS = Number(process.env.TTL_SECONDS ?? 30) * 1000;
 const REPORT_SECONDS = Number(process.env.REPORT_SECONDS ?? 10);
 
 // Without these timeouts, a worker that freezes in its transaction blocks the next holder's fence.
-const SET_TIMEOUTS = `SELECT set_config(name, '${Math.round(TTL_MS / 2)}ms', true)
+const SET_TIMEOUTS = `SELECT set_config(name, '0', true) AS cleared, set_config(name, '${Math.round(TTL_MS / 2)}ms', true)
   FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout', 'tcp_user_timeout', 'lock_timeout']) name,
     current_setting(name, true) setting
   WHERE (CASE WHEN setting ~ '[a-z]' THEN setting ELSE setting || 'ms' END)::interval NOT BETWEEN '1ms' AND '${Math.round(TTL_MS / 2)}ms'`;

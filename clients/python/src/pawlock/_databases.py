@@ -110,8 +110,8 @@ def _allow_one_engine(session: Any, fenced: Any, what: str) -> None:
     listen(session, "after_begin", check)
 
 
-def listen(session: Any, event: str, hook: Callable[..., None], once: bool = False) -> None:
-    sys.modules["sqlalchemy.event"].listen(session, event, hook, once=once)
+def listen(session: Any, event: str, hook: Callable[..., None]) -> None:
+    sys.modules["sqlalchemy.event"].listen(session, event, hook)
 
 
 @contextmanager

@@ -6,7 +6,7 @@ A PawlError means not committed: once the commit begins, a loss neither cancels 
 
 import math
 from collections.abc import AsyncIterator, Iterable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from typing import Any, NoReturn
 
 from . import _cursors, _databases
@@ -21,7 +21,8 @@ from ._lease import Lease
 POSTGRES_MARKER = "SELECT set_config('pawl.fenced', 'on', true)"
 SAVEPOINT_MARKER = "SAVEPOINT pawl_fence"
 # It skips the settings that are already stricter, or that the server lacks. tcp_user_timeout shows no unit.
-AND_SET_TIMEOUTS = """ || count(set_config(name, '{0}ms', true))
+# It sets each to 0 first, because PostgreSQL does not shorten a transaction timer that is already running.
+AND_SET_TIMEOUTS = """ || count(set_config(name, '0', true) || set_config(name, '{0}ms', true))
 FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout',
     'tcp_user_timeout', 'lock_timeout']) name, current_setting(name, true) setting
 WHERE (CASE WHEN setting ~ '[a-z]' THEN setting ELSE setting || 'ms' END)::interval
@@ -73,8 +74,9 @@ class Transaction:
 
 @contextmanager
 def _run(lock: Any, begin: _databases.Begin, db: Any) -> Iterator[Any]:
-    with lock as held, _wrap_hook_errors(held), begin(db, _describe(held)) as begun:
+    with lock as held, _wrap_hook_errors(held), _unused(held) as unused, begin(db, _describe(held)) as begun:
         _Opening(begun, held).run(begun.cursor)
+        unused.pop_all()
         with as_current(*_leases_of(held)):
             yield begun.target
         _prepare_commit(begun.cursor, begun, held)
@@ -84,9 +86,10 @@ def _run(lock: Any, begin: _databases.Begin, db: Any) -> Iterator[Any]:
 @asynccontextmanager
 async def _run_async(lock: Any, begin: _databases.AsyncBegin, db: Any) -> AsyncIterator[Any]:
     async with lock as held:
-        with _wrap_hook_errors(held):
+        with _wrap_hook_errors(held), _unused(held) as unused:
             async with begin(db, _describe(held)) as begun:
                 await _Opening(begun, held).run_async(begun.cursor)
+                unused.pop_all()
                 with as_current(*_leases_of(held)):
                     yield begun.target
                 if _cursors.is_sqlalchemy(begun.cursor):
@@ -94,6 +97,13 @@ async def _run_async(lock: Any, begin: _databases.AsyncBegin, db: Any) -> AsyncI
                 else:
                     await _Closing(begun, held).run_async(begun.cursor)
                 held._begin_commit()
+
+
+def _unused(held: Held) -> ExitStack:
+    """Until pop_all, the block has not started, so a failure does not count as a run of a once job."""
+    stack = ExitStack()
+    stack.callback(held.allow_retry)
+    return stack
 
 
 def _prepare_commit(db: Any, begun: Begun, held: Held) -> None:
@@ -105,13 +115,28 @@ def _prepare_commit(db: Any, begun: Begun, held: Held) -> None:
         db.flush()  # The commit would do so, but only after the last check of the lock.
         has_hooks = bool(db.dispatch.before_commit)
     _Closing(begun, held, keep_marker=has_hooks).run(db)
+    if has_hooks:  # They can catch a SQL error too. The hook that is added last runs last.
+        _check_after_hooks(db, begun, held)
+
+
+def _check_after_hooks(db: Any, begun: Begun, held: Held) -> None:
+    """Repeat the check at the commit, but not when a hook commits its own savepoint.
+
+    before_commit fires for both. If a savepoint is left open, it fires twice inside that savepoint: first
+    for the commit, and then for the savepoint.
+    """
+    fenced, seen = db.get_transaction(), set()
 
     def check_again(session: Any) -> None:
-        session.flush()
-        _Closing(begun, held).run(session)
+        if session.get_transaction() is not fenced:  # The caller may reuse the session after the block.
+            return
+        savepoint = session.get_nested_transaction()
+        if savepoint is None or savepoint in seen:
+            session.flush()
+            _Closing(begun, held).run(session)
+        seen.add(savepoint)
 
-    if has_hooks:  # They can catch a SQL error too. The hook that is added last runs last.
-        _databases.listen(db, "before_commit", check_again, once=True)
+    _databases.listen(db, "before_commit", check_again)
 
 
 @contextmanager
