@@ -31,7 +31,8 @@ type standIn struct {
 	lostCaller bool // guarded by queues.mu: a first waiter has given up since the stand-in started
 
 	// timeout limits each attempt to about one caller's wait. If a response is lost, the claim may block
-	// the key until then.
+	// the key until then. A stand-in that has queued for longer allows that time instead, so that one slow
+	// response does not cost a patient caller its place.
 	timeout time.Duration
 }
 
@@ -187,6 +188,11 @@ func (s *standIn) deliver(sent term.Instant) (delivered bool) {
 			return
 		}
 		next, now := q.waiters[i], s.lock.client.now()
+		// The store may have lost the grant while its response was in flight, and granted the key to another
+		// client. A call that began after that must get a greater token, so it needs a new request.
+		if next.began > sent.At {
+			return
+		}
 		l := newLease(&waiter{ctx: next.ctx, lock: next.lock, claim: s.claim, mayArriveUntil: s.mayArriveUntil, place: s.place}, sent)
 		if l == nil {
 			return

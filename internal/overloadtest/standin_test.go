@@ -167,6 +167,46 @@ func TestADeliveredLeaseCountsFromItsRequest(t *testing.T) {
 	})
 }
 
+// The stand-in's grant is force-released while its response is in flight, and another client locks.
+// Only then does the last call begin.
+func TestACallGetsNoGrantThatWasRequestedBeforeIt(t *testing.T) {
+	play(t, 2*ms, func(s *scene) {
+		s.store.noBlocks = true
+		s.afterGrant(func() error { time.Sleep(400 * ms); return nil })
+		l, other := s.mutex(), s.client()
+		s.startStandIn(l, 1050*ms)
+		time.Sleep(1070 * ms)
+		if err := other.ForceRelease(s.Context(), "k", s.claims()[0].ID, "test"); err != nil {
+			s.Fatal(err)
+		}
+		earlier, err := other.Mutex("k").Acquire(s.Context())
+		if err != nil {
+			s.Fatal(err)
+		}
+		earlier.Release(s.Context())
+		later, err := l.Acquire(s.Context())
+		if err != nil {
+			s.Fatal(err)
+		}
+		if later.Token().Number <= earlier.Token().Number {
+			s.Errorf("got token %v after %v, want a greater one", later.Token(), earlier.Token())
+		}
+	})
+}
+
+// The response takes longer than the callers that timed out have waited.
+func TestASlowResponseDoesNotCostAPatientCallerItsPlace(t *testing.T) {
+	play(t, 2*ms, func(s *scene) {
+		s.afterGrant(func() error { time.Sleep(2 * second); return nil })
+		l := s.mutex()
+		s.startStandIn(l, 30*second)
+		time.AfterFunc(5*second, func() { new(callers).start(s.Context(), s.mutex(), time.Minute) }) // must stay behind
+		if _, err := l.Acquire(s.within(40 * second)); err != nil {
+			s.Errorf("got %v, want a lease", err)
+		}
+	})
+}
+
 func TestAStandInWithdrawsAGrantThatItCannotDeliver(t *testing.T) {
 	for name, fault := range map[string]func() error{
 		"lost response": func() error { return errReset },
