@@ -37,7 +37,7 @@ func (w *waiter) attempt() (attemptResult, error) {
 		return attemptResult{}, err
 	}
 	if w.standIn != nil {
-		timeout = min(timeout, max(w.standIn.timeout, w.waited()))
+		timeout = min(timeout, w.standIn.timeout())
 	}
 	queued, outage := turn.Waited()
 	// The waiter gives up once an outage has lasted too long, counted from w.answer.since. Time spent

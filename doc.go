@@ -48,7 +48,7 @@
 //   - multi.go, election.go and once.go: multiple keys, elections, and one run per period.
 //     once_wait.go lets pawl once wait for the store.
 //   - downgrade.go and reentrant.go: downgrades and reentrant locks. lock.go detects deadlocks.
-//   - standin.go and leave.go: waiters with a deadline on an overloaded mutex or semaphore.
+//   - standin.go, standin_timing.go and leave.go: waiters with a deadline on an overloaded mutex or semaphore.
 //   - inspect.go: a key's holders, release requests and forced releases.
 //   - handle.go: passing a lock to another process, in the format of internal/handle.
 //   - attempt.go and withdraw.go: requests that wait for a turn of internal/attempts.

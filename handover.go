@@ -319,7 +319,7 @@ func (l *Lease) held(place int) *HeldError {
 //   - someone has asked the holder to release the lock;
 //   - the claim was downgraded, and is no longer exclusive;
 //   - all tokens that were reserved with the grant have been used;
-//   - the key is overloaded, and this client has used its time: see standIn.deliver;
+//   - the key is overloaded, and this client has used its time: see standIn.handOverDeadline;
 //   - an acquire request that got no response may still reach the store.
 func (q *queue) handOver(k *claim, now term.Instant) (wake func()) {
 	c, l := k.client, k.lease

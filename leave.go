@@ -31,12 +31,10 @@ type leavePlan struct {
 // attempts to leave would delay the withdrawals of those claims, and with them the recovery.
 const stallThreshold = 600 * time.Millisecond
 
-// planLeaving records an attempt that found the key held, and returns how much longer w stays in the
-// store's queue. w stays until its final attempt has returned, so that the responses of an earlier
-// slow spell don't count as the round trip.
-func (w *waiter) planLeaving(roundTrip time.Duration) time.Duration {
+// planLeaving records an attempt that found the key held, and decides whether w is in a long queue.
+func (w *waiter) planLeaving(roundTrip time.Duration) {
 	if w.claim.Exclusive() || !w.lock.client.traits.SingleRoundTrip {
-		return never
+		return
 	}
 	p := &w.leaving
 	if firstResponse := p.lastPlace == 0; firstResponse {
@@ -45,9 +43,15 @@ func (w *waiter) planLeaving(roundTrip time.Duration) time.Duration {
 	p.roundTrip = min(cmp.Or(p.roundTrip, roundTrip), roundTrip)
 	p.lastPlace = cmp.Or(w.answer.held.Place, p.lastPlace)
 	if p.metStall {
-		return never
+		return
 	}
 	p.inLongQueue = p.inLongQueue || p.lastPlace > w.claim.Capacity/w.claim.Weight
+}
+
+// untilLeaving returns how much longer w stays in the store's queue, or never. w stays until its final
+// attempt has returned, so that the responses of an earlier slow spell don't count as the round trip.
+func (w *waiter) untilLeaving() time.Duration {
+	p := &w.leaving
 	if !p.inLongQueue || !w.madeFinalTry {
 		return never
 	}
@@ -66,8 +70,8 @@ func (w *waiter) timeForLaterLocks() time.Duration {
 
 // waitOutsideQueue sleeps until the deadline. If the store has become faster, so that w has left too
 // early, it returns nil instead, and w queues again.
-func (w *waiter) waitOutsideQueue(ctx context.Context, untilLeaving time.Duration) error {
-	if untilLeaving > 0 {
+func (w *waiter) waitOutsideQueue(ctx context.Context) error {
+	if w.untilLeaving() > 0 {
 		w.leaving.due = false
 		return nil
 	}

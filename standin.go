@@ -28,16 +28,9 @@ type standIn struct {
 	dismiss context.CancelFunc // makes it withdraw its claim. No caller's cancellation does that by itself
 	ahead   int                // the most waiters that were ahead of it in the store's queue
 
-	lostCaller bool // guarded by queues.mu: a first waiter has given up since the stand-in started
-
-	// timeout limits each attempt to about one caller's wait. If a response is lost, the claim may block
-	// the key until then. A stand-in that has queued for longer allows that time instead, so that one slow
-	// response does not cost a patient caller its place.
-	timeout time.Duration
+	callerWait time.Duration // how long the first waiter had waited when the stand-in started
+	lostCaller bool          // guarded by queues.mu: a first waiter has given up since the stand-in started
 }
-
-// minStandInTimeout keeps very short wait limits from making a healthy store look unresponsive.
-const minStandInTimeout = 250 * time.Millisecond
 
 // borrowedValues is a context with the values of whichever waiter is first in the queue. The stand-in
 // can't keep one caller's context, because Gin and Fiber reuse it when the call has returned.
@@ -60,9 +53,6 @@ func (v *borrowedValues) borrow(ctx context.Context) {
 	v.from = ctx
 }
 
-// waited returns the time since w's call began.
-func (w *waiter) waited() time.Duration { return w.lock.client.now().At - w.began }
-
 // sameRequest reports whether other can use a grant that w has requested.
 func (w *waiter) sameRequest(other *waiter) bool {
 	return w.lock.claim(true) == other.lock.claim(true) && w.lock.client.opts.Handover == other.lock.client.opts.Handover
@@ -75,8 +65,7 @@ func (q *queue) needsStandIn() bool {
 		return false
 	}
 	first := q.waiters[0]
-	end, timed := first.ctx.Deadline()
-	return timed && time.Until(end) < first.waited() && first.sameRequest(q.waiters[1])
+	return first.pastHalfTime() && first.sameRequest(q.waiters[1])
 }
 
 // standIn returns the head if it is a stand-in, and otherwise nil. It is called with mu held.
@@ -91,7 +80,7 @@ func (q *queue) standIn() *standIn {
 func (q *queue) startStandIn() {
 	first := q.waiters[0]
 	c := first.lock.client
-	s := &standIn{values: borrowedValues{Context: context.Background()}, timeout: max(first.waited(), minStandInTimeout)}
+	s := &standIn{values: borrowedValues{Context: context.Background()}, callerWait: first.waited()}
 	s.waiter = &waiter{
 		standIn: s, lock: first.lock, claim: first.claim, multi: first.multi, began: c.now().At,
 		waits: true, reportedWaiting: true, place: place{queue: q},
@@ -99,18 +88,16 @@ func (q *queue) startStandIn() {
 	s.values.borrow(first.ctx)
 	s.ctx, s.dismiss = context.WithCancel(&s.values)
 	q.makeHead(s.waiter, first)
-	longSilence := first.waited() / 2
 	c.background(func() {
 		defer s.dismiss()
 		defer q.resign(s.waiter)
-		s.request(longSilence)
+		s.request()
 	})
 }
 
 // firstLeft is called, with queues.mu held, after the first waiter has given up. That is the only
 // time at which a stand-in is dismissed, so no waiter loses a place that it would have kept as the
 // head. The stand-in stays for the next waiter, unless it has queued almost as long as gone did.
-// Without that limit, the callers of quiet clients would time out behind the stand-ins of busy ones.
 func (s *standIn) firstLeft(gone *waiter) {
 	s.lostCaller = true
 	waiters := s.queue.waiters
@@ -119,7 +106,7 @@ func (s *standIn) firstLeft(gone *waiter) {
 		return
 	}
 	s.values.borrow(waiters[0].ctx)
-	if !s.sameRequest(waiters[0]) || s.waited() > gone.waited()/4*3 {
+	if !s.sameRequest(waiters[0]) || s.waited() > longestStay(gone) {
 		s.dismiss()
 	}
 }
@@ -129,11 +116,11 @@ func (s *standIn) firstLeft(gone *waiter) {
 //
 // If the stand-in is dismissed after longSilence without any response, that counts as a store error.
 // Otherwise the waiters would blame the last known holder for as long as the store hangs.
-func (s *standIn) request(longSilence time.Duration) {
+func (s *standIn) request() {
 	c := s.lock.client
 	s.claim.ID = c.nextID()
 	result, err := s.attempt()
-	if err != nil && s.attempts > 0 && s.waited() > longSilence {
+	if err != nil && s.attempts > 0 && s.waited() > s.longSilence() {
 		s.recordFailure(workers.ErrNoAnswer, s.began)
 	}
 	for errors.Is(result.err, driver.ErrHeld) {
@@ -158,25 +145,6 @@ func (s *standIn) request(longSilence time.Duration) {
 	}
 }
 
-// untilFinalTry returns when the stand-in makes a final attempt: margin before the deadline of the
-// first waiter or, if that time has passed, of the last. An attempt for every waiter would overload a
-// record store, and so would attempts from far back in the store's queue. The second place counts as
-// the front, because the withdrawal of the previous head may still be in flight.
-func (s *standIn) untilFinalTry(margin time.Duration) time.Duration {
-	q := s.queue
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if s.answer.held.Place > 2 || len(q.waiters) == 0 {
-		return never
-	}
-	for _, w := range []*waiter{q.waiters[0], q.waiters[len(q.waiters)-1]} {
-		if end, timed := w.ctx.Deadline(); timed && time.Until(end) > margin {
-			return time.Until(end) - margin
-		}
-	}
-	return never
-}
-
 // deliver turns the grant, whose request was sent at sent, into a lease for the first goroutine that
 // still waits. The lease has that caller's options and context values. deliver reports false if the
 // caller can't use the grant, or if there is none.
@@ -197,13 +165,7 @@ func (s *standIn) deliver(sent term.Instant) (delivered bool) {
 		if l == nil {
 			return
 		}
-		// If each overloaded client used all its hand-overs, the waiters of quiet clients would time out
-		// behind them. The queued clients therefore share half of the time that next has waited. Each
-		// gets at least three round trips, because passing the key to another client takes two. A client
-		// that serves all its callers keeps its hand-overs, because fewer would make it overloaded.
-		if s.ahead > 0 && s.lostCaller {
-			l.claim.handOverUntil = now.At + max(next.waited()/2/time.Duration(s.ahead+1), 3*(now.At-sent.At))
-		}
+		l.claim.handOverUntil = s.handOverDeadline(next, now.At, now.At-sent.At)
 		q.waiters = slices.Delete(q.waiters, i, i+1)
 		q.give(l, now)
 		next.handed, next.attempts, delivered = l, s.attempts, true

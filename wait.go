@@ -12,24 +12,44 @@ import (
 // finalTryMargin, plus two round trips, is how long before its deadline a waiter makes its final attempt.
 const finalTryMargin = 20 * time.Millisecond
 
-// wait sleeps until the backend signals that another attempt may succeed. roundTrip is how long the
-// last attempt took. wait also returns without a signal in three cases:
-//   - After a third of the TTL, because the claim loses its position in the store's queue unless
-//     the waiter keeps sending attempts.
-//   - Once, shortly before the caller's deadline, for a final attempt. The key may be free although
-//     no signal came, because another program released it or the notification was lost.
-//   - After that final attempt, to leave a semaphore's long queue: see leave.go.
+// An alarm is a reason to send another attempt without a signal from the backend.
+type alarm int
+
+const (
+	// refreshAlarm comes after a third of the TTL, because the claim loses its position in the store's
+	// queue unless the waiter keeps sending attempts. The limit of "pawl once" can bring it forward.
+	refreshAlarm alarm = iota
+	// finalTryAlarm comes once, shortly before the caller's deadline. The key may be free although no
+	// signal came, because another program released it or the notification was lost.
+	finalTryAlarm
+	// leaveAlarm is set only after that final attempt, to leave a semaphore's long queue: see leave.go.
+	leaveAlarm
+)
+
+// nextAlarm returns w's earliest alarm, and the time until it.
+func (w *waiter) nextAlarm(roundTrip time.Duration) (alarm, time.Duration) {
+	untilRefresh := min(w.leftForHolder(), w.lock.client.opts.TTL/3)
+	if d := w.untilFinalTry(roundTrip); d <= untilRefresh {
+		return finalTryAlarm, d
+	}
+	if d := w.untilLeaving(); d <= untilRefresh {
+		return leaveAlarm, d
+	}
+	return refreshAlarm, untilRefresh
+}
+
+// wait sleeps until the backend signals that another attempt may succeed, or until the next alarm.
+// roundTrip is how long the last attempt took.
 func (w *waiter) wait(roundTrip time.Duration) error {
 	c, claim, held := w.lock.client, w.claim, w.answer.held
 	w.reportWaiting(held)
 	ctx, stop := c.whileOpen(w.ctx)
 	defer stop()
-	untilLeaving := w.planLeaving(roundTrip)
+	w.planLeaving(roundTrip)
 	if w.leaving.due {
-		return w.waitOutsideQueue(ctx, untilLeaving)
+		return w.waitOutsideQueue(ctx)
 	}
-	untilFinalTry := w.untilFinalTry(roundTrip)
-	limit := min(c.opts.TTL/3, w.leftForHolder(), untilFinalTry, untilLeaving)
+	reason, limit := w.nextAlarm(roundTrip)
 	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	sent := c.now()
@@ -37,10 +57,10 @@ func (w *waiter) wait(roundTrip time.Duration) error {
 		return struct{}{}, c.backend.Wait(ctxvalue.WithLifetime(bounded, c.closed), claim, held)
 	})
 	ended := workers.Why(bounded) != nil
-	if ended && limit == untilFinalTry {
+	if ended && reason == finalTryAlarm {
 		w.madeFinalTry = true
 	}
-	w.leaving.due = ended && limit == untilLeaving
+	w.leaving.due = ended && reason == leaveAlarm
 	switch {
 	case pending != nil || ended:
 		return workers.Why(ctx)

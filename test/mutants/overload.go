@@ -6,6 +6,7 @@ func standInMutants() []mutant {
 	}
 	const (
 		file      = "standin.go"
+		timing    = "standin_timing.go"
 		options   = "TestADeliveredLeaseHasItsCallersOptions"
 		skips     = "TestAGrantSkipsCallersThatCannotUseIt"
 		withdraws = "TestAStandInWithdrawsAGrantThatItCannotDeliver"
@@ -17,11 +18,11 @@ func standInMutants() []mutant {
 		in("handover.go", "there is none", "head.ctx.Err() != nil", "false", "TestAnOverloadedMutexKeepsServing"),
 		in("handover.go", "another follows a store error", "head.ctx.Err() != nil", "true", "TestACallerGetsThePermanentErrorThatEndedAStandIn"),
 		in(file, "it starts although nobody gave up", "!q.headGaveUp || ", "", "TestWithoutATimeoutEachHeadIsACaller"),
-		in(file, "it starts for a waiter with time left", "time.Until(end) < first.waited()", "!end.IsZero()", "TestAWaiterWithMostOfItsTimeLeftIsItsOwnHead"),
+		in(timing, "it starts for a waiter with time left", "time.Until(end) < w.waited()", "!end.IsZero()", "TestAWaiterWithMostOfItsTimeLeftIsItsOwnHead"),
 		in("handover.go", "any waiter's exit dismisses it", "if i == 0 {", "if true {", "TestCancelledCallersDoNotStarveAPatientOne"),
 		in(file, "it stays without waiters", "s.dismiss()\n\t\treturn", "return", inspect),
 		in(file, "it stays for other options", "!s.sameRequest(waiters[0]) || ", "", options),
-		in(file, "it stays for ever", " || s.waited() > gone.waited()/4*3", "", quiet),
+		in(file, "it stays for ever", " || s.waited() > longestStay(gone)", "", quiet),
 		in(file, "it keeps the first caller's context", "s.values.borrow(waiters[0].ctx)", "", "TestNobodyReadsTheContextOfACallThatHasReturned"),
 		in(file, "any claim will do", "w.lock.claim(true) == other.lock.claim(true) && ", "", options),
 		in(file, "any Handover will do", " && w.lock.client.opts.Handover == other.lock.client.opts.Handover", "", options),
@@ -34,21 +35,21 @@ func standInMutants() []mutant {
 		in(file, "it withdraws a delivered grant", "s.attempts, true", "s.attempts, false", "TestRandomCallers"),
 		in(file, "it keeps an undelivered grant", "if !s.deliver(result.sent) {", "if !s.deliver(result.sent) && false {", withdraws),
 		in(file, "it keeps its claim after a store error", "result.err)\n\t\ts.withdraw()", "result.err)", withdraws),
-		in(file, "silence is no store error", "s.waited() > longSilence", "false", hangs),
-		in(file, "any dismissal is a store error", " && s.waited() > longSilence", "", "TestAnEarlyDismissalDoesNotBlameTheStore"),
+		in(file, "silence is no store error", "s.waited() > s.longSilence()", "false", hangs),
+		in(file, "any dismissal is a store error", " && s.waited() > s.longSilence()", "", "TestAnEarlyDismissalDoesNotBlameTheStore"),
 		in("handover.go", "a waiter ignores its attempt", "w.attempts = 1", "", hangs),
 		in("handover.go", "hand-overs have no time limit", "now.At > k.handOverUntil", "false", "TestHandOversEndEarlyIfOtherClientsQueue"),
 		in("handover.go", "an outage counts from its start", "caller.began", "head.began", "TestAnOutageFailsAWaiterAfterOneTTL"),
 		in("handover.go", "the observer misses its waiters", "w.reportWaiting(held)", "", "TestTheObserverHearsOfEveryCallerThatWaits"),
 		in("handover.go", "the observer misses its recipient", "w.reportWaiting(w.answer.held)", "", "TestTheObserverHearsOfEveryCallerThatWaits"),
-		in(file, "one cancellation limits the hand-overs", " && s.lostCaller", "", "TestOneCancellationDoesNotOverloadABusyClient"),
+		in(timing, "one cancellation limits the hand-overs", " || !s.lostCaller", "", "TestOneCancellationDoesNotOverloadABusyClient"),
 		in("handover.go", "one timeout is never forgotten", "q.headGaveUp = false", "", "TestWithoutATimeoutEachHeadIsACaller"),
 		in("attempt.go", "its attempts have the full timeout", "w.standIn != nil", "false", "TestALostResponseBlocksTheKeyOnlyBriefly"),
-		in("attempt.go", "its timeout stays short", "max(w.standIn.timeout, w.waited())", "w.standIn.timeout", "TestASlowResponseDoesNotCostAPatientCallerItsPlace"),
+		in(timing, "its timeout stays short", "s.waited(), ", "", "TestASlowResponseDoesNotCostAPatientCallerItsPlace"),
 		in("inspect.go", "Inspect counts it as a caller", " && q.standIn() == nil", "", inspect),
-		in(file, "no final attempt for the first waiter", "{q.waiters[0], ", "{", "TestWaitersFindAKeyThatWasFreedWithoutANotification"),
-		in(file, "no final attempt for the last waiter", ", q.waiters[len(q.waiters)-1]}", "}", "TestAStandInMakesAFinalAttemptForItsLastWaiter"),
-		in(file, "final attempts from far back", "s.answer.held.Place > 2 || ", "", "TestAStandInFarBackMakesNoFinalAttempt"),
+		in(timing, "no final attempt for the first waiter", "{q.waiters[0], ", "{", "TestWaitersFindAKeyThatWasFreedWithoutANotification"),
+		in(timing, "no final attempt for the last waiter", ", q.waiters[len(q.waiters)-1]}", "}", "TestAStandInMakesAFinalAttemptForItsLastWaiter"),
+		in(timing, "final attempts from far back", "s.answer.held.Place > 2 || ", "", "TestAStandInFarBackMakesNoFinalAttempt"),
 		{"stand-in: the simulator finds two holders", file, []change{{"s.attempts, true", "s.attempts, false"}}, suite{"test/sim/world", "TestEveryPropertyHoldsUnderOverload"}},
 	}
 }
@@ -73,7 +74,7 @@ func leavingMutants() []mutant {
 		in(file, "without time for a Multi's later locks", "-w.timeForLaterLocks()", "", "TestAMultiLeavesInTimeForItsLaterLocks"),
 		in("wait.go", "after a final attempt that is too late", " + w.timeForLaterLocks()", "", "TestAMultiLeavesInTimeForItsLaterLocks"),
 		in(file, "by the slowest response", "min(cmp.Or(", "max(cmp.Or(", "TestOneSlowResponseDoesNotMakeAWaiterLeave"),
-		in(file, "no return to the queue", "if untilLeaving > 0 {", "if false {", spell),
+		in(file, "no return to the queue", "if w.untilLeaving() > 0 {", "if false {", spell),
 		in(file, "no withdrawal of an unanswered attempt", "w.hasUnansweredAttempt()", "false", "TestAWaiterThatHasLeftWithdrawsAnUnansweredAttempt"),
 		in(file, "right after a stall", "if p.metStall {", "if false {", stall),
 		in(file, "a prompt response hides a stall", "p.lastPlace == 0", "true", stall),

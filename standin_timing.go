@@ -1,0 +1,67 @@
+package pawl
+
+import "time"
+
+// This file has the rules that time a [standIn]. They affect throughput, fairness and error messages,
+// but not whether a lease is valid. standin.go passes the grant on.
+
+// waited returns the time since w's call began.
+func (w *waiter) waited() time.Duration { return w.lock.client.now().At - w.began }
+
+// pastHalfTime reports whether w has a deadline, and has used more than half of its time.
+func (w *waiter) pastHalfTime() bool {
+	end, timed := w.ctx.Deadline()
+	return timed && time.Until(end) < w.waited()
+}
+
+// minStandInTimeout keeps very short wait limits from making a healthy store look unresponsive.
+const minStandInTimeout = 250 * time.Millisecond
+
+// timeout limits an attempt to about one caller's wait. If a response is lost, the claim may block
+// the key until then. A stand-in that has queued for longer allows that time instead, so that one slow
+// response does not cost a patient caller its place.
+func (s *standIn) timeout() time.Duration {
+	return max(s.callerWait, s.waited(), minStandInTimeout)
+}
+
+// longSilence returns how long the first attempt must go without a response to show that the store hangs.
+func (s *standIn) longSilence() time.Duration { return s.callerWait / 2 }
+
+// longestStay returns how long a stand-in may have queued when gone gives up, and still stay for the
+// next waiter. Without that limit, the callers of quiet clients would time out behind the stand-ins
+// of busy ones.
+func longestStay(gone *waiter) time.Duration { return gone.waited() / 4 * 3 }
+
+// handOverDeadline returns until when the grant that next gets now may be handed over. It is called
+// with queues.mu held.
+//
+// If each overloaded client used all its hand-overs, the waiters of quiet clients would time out
+// behind them. The queued clients therefore share half of the time that next has waited. Each
+// gets at least three round trips, because passing the key to another client takes two. A client
+// that serves all its callers keeps its hand-overs, because fewer would make it overloaded.
+func (s *standIn) handOverDeadline(next *waiter, now, roundTrip time.Duration) time.Duration {
+	if s.ahead == 0 || !s.lostCaller {
+		return never
+	}
+	share := next.waited() / 2 / time.Duration(s.ahead+1)
+	return now + max(share, 3*roundTrip)
+}
+
+// untilFinalTry returns when the stand-in makes a final attempt: margin before the deadline of the
+// first waiter or, if that time has passed, of the last. An attempt for every waiter would overload a
+// record store, and so would attempts from far back in the store's queue. The second place counts as
+// the front, because the withdrawal of the previous head may still be in flight.
+func (s *standIn) untilFinalTry(margin time.Duration) time.Duration {
+	q := s.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if s.answer.held.Place > 2 || len(q.waiters) == 0 {
+		return never
+	}
+	for _, w := range []*waiter{q.waiters[0], q.waiters[len(q.waiters)-1]} {
+		if end, timed := w.ctx.Deadline(); timed && time.Until(end) > margin {
+			return time.Until(end) - margin
+		}
+	}
+	return never
+}
