@@ -3,6 +3,7 @@ package rueidis
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/redis/rueidis"
@@ -32,7 +33,7 @@ type conn struct {
 	client   rueidis.Client // owns the connection
 	own      rueidis.DedicatedClient
 	giveBack func()
-	failed   bool // a command had no answer
+	failed   bool // see reusable
 }
 
 // EvalSHA implements redis.Conn.
@@ -72,7 +73,7 @@ func (c *conn) eval(ctx context.Context, verb, script string, keys []string, arg
 
 // Wait implements redis.Conn.
 func (c *conn) Wait(ctx context.Context, replicas int, d time.Duration) (int, error) {
-	have, err := c.do(ctx, c.own.B().Wait().Numreplicas(int64(replicas)).Timeout(d.Milliseconds()).Build()).AsInt64()
+	have, err := c.wait(ctx, c.own.B().Wait().Numreplicas(int64(replicas)).Timeout(d.Milliseconds()).Build()).AsInt64()
 	if err != nil {
 		return 0, sent(ctx, c.client, err)
 	}
@@ -81,7 +82,7 @@ func (c *conn) Wait(ctx context.Context, replicas int, d time.Duration) (int, er
 
 // WaitAOF implements redis.Conn.
 func (c *conn) WaitAOF(ctx context.Context, replicas int, d time.Duration) (server bool, have int, err error) {
-	v, err := c.do(ctx, c.own.B().Waitaof().Numlocal(1).Numreplicas(int64(replicas)).Timeout(d.Milliseconds()).Build()).AsIntSlice()
+	v, err := c.wait(ctx, c.own.B().Waitaof().Numlocal(1).Numreplicas(int64(replicas)).Timeout(d.Milliseconds()).Build()).AsIntSlice()
 	if err != nil {
 		return false, 0, sent(ctx, c.client, err)
 	}
@@ -93,8 +94,26 @@ func (c *conn) WaitAOF(ctx context.Context, replicas int, d time.Duration) (serv
 
 func (c *conn) do(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResult {
 	answer := c.own.Do(ctx, cmd)
-	c.failed = c.failed || answer.NonRedisError() != nil
+	c.failed = c.failed || !reusable(answer)
 	return answer
+}
+
+// wait sends WAIT or WAITAOF. Those can succeed on a server that has begun to refuse PING, so a
+// PING follows in the same round trip.
+func (c *conn) wait(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResult {
+	answers := c.own.DoMulti(ctx, cmd, c.own.B().Ping().Build())
+	c.failed = c.failed || !reusable(answers[1])
+	return answers[0]
+}
+
+// reusable reports whether a dedicated connection may return to the pool after answer. Returning it
+// can send UNSUBSCRIBE. Rueidis adds a PING to every UNSUBSCRIBE, and panics on its own goroutine
+// if that PING gets one of these errors.
+func reusable(answer rueidis.RedisResult) bool {
+	if refusal, ok := rueidis.IsRedisErr(answer.Error()); ok {
+		return !slices.Contains([]string{"BUSY", "MISCONF", "MASTERDOWN"}, failure.Code(&serverError{refusal}))
+	}
+	return answer.NonRedisError() == nil
 }
 
 // Close implements redis.Conn.

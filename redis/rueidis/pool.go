@@ -49,14 +49,7 @@ func pingDedicated(ctx context.Context, c rueidis.Client) bool {
 	sent := 0
 	for ; sent < maxPool && len(ended) == 0 && ctx.Err() == nil; sent++ {
 		own, giveBack := c.Dedicate()
-		go func() {
-			answered := ping(ctx, own, own.B().Ping().Build())
-			if !answered {
-				own.Close()
-			}
-			giveBack()
-			ended <- answered
-		}()
+		go func() { ended <- pingAndReturn(ctx, own, giveBack) }()
 		runtime.Gosched() // let the ping run: if Dedicate failed immediately, the ping fails too, and stops the loop
 	}
 	for range sent {
@@ -66,8 +59,17 @@ func pingDedicated(ctx context.Context, c rueidis.Client) bool {
 	}
 	// The pool may have been full of dead connections, and now has room.
 	own, giveBack := c.Dedicate()
+	return pingAndReturn(ctx, own, giveBack)
+}
+
+// pingAndReturn reports whether own gets a reply to a ping, and gives it back or closes it.
+func pingAndReturn(ctx context.Context, own rueidis.DedicatedClient, giveBack func()) bool {
 	defer giveBack()
-	return ping(ctx, own, own.B().Ping().Build())
+	answer := ping(ctx, own, own.B().Ping().Build())
+	if !reusable(answer) {
+		own.Close()
+	}
+	return answer.NonRedisError() == nil
 }
 
 // pingPooled sends concurrent pings, doubling their number until one gets a reply. It cleans the
@@ -78,7 +80,7 @@ func pingPooled(ctx context.Context, c rueidis.Client, pause time.Duration) {
 	for n := 1; n <= maxPool; n *= 2 {
 		for range n {
 			go func() {
-				if ping(ctx, c, c.B().Arbitrary("PING").Blocking()) {
+				if ping(ctx, c, c.B().Arbitrary("PING").Blocking()).NonRedisError() == nil {
 					answered <- struct{}{}
 				}
 			}()
@@ -99,10 +101,10 @@ func pingPooled(ctx context.Context, c rueidis.Client, pause time.Duration) {
 // maxPool is an upper bound on the size of a connection pool.
 const maxPool = 1 << 14
 
-// ping reports whether the server answers cmd within half of the time that ctx has left.
-func ping(ctx context.Context, c rueidis.CoreClient, cmd rueidis.Completed) bool {
+// ping sends cmd, and waits for half of the time that ctx has left.
+func ping(ctx context.Context, c rueidis.CoreClient, cmd rueidis.Completed) rueidis.RedisResult {
 	end, _ := ctx.Deadline()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Until(end)/2)
 	defer cancel()
-	return c.Do(ctx, cmd).NonRedisError() == nil
+	return c.Do(ctx, cmd)
 }

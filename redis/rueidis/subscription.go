@@ -124,6 +124,11 @@ func (s *subscription) work() {
 
 // do sends cmd, with heartbeat as its timeout.
 func (s *subscription) do(cmd rueidis.Completed) rueidis.RedisResult {
+	if cmd.IsUnsub() { // rueidis can panic if the server refuses PING: see reusable
+		if answer := s.do(s.own.B().Ping().Build()); answer.Error() != nil {
+			return answer
+		}
+	}
 	ctx, cancel := context.WithTimeout(s.ctx, heartbeat)
 	defer cancel()
 	watched := s.watch(ctx)
