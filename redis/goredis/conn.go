@@ -49,15 +49,16 @@ var errDeserted = errors.New("the connection is still waiting for the reply to a
 
 // EvalSHA implements redis.Conn.
 func (c *conn) EvalSHA(ctx context.Context, sha string, keys []string, args ...any) (any, error) {
-	return c.eval(ctx, evalCommand(ctx, "evalsha", sha, keys, args))
+	return c.eval(ctx, scriptCall{"evalsha", sha, keys, args})
 }
 
 // Eval implements redis.Conn.
 func (c *conn) Eval(ctx context.Context, script string, keys []string, args ...any) (any, error) {
-	return c.eval(ctx, evalCommand(ctx, "eval", script, keys, args))
+	return c.eval(ctx, scriptCall{"eval", script, keys, args})
 }
 
-func (c *conn) eval(ctx context.Context, cmd *goredis.Cmd) (any, error) {
+func (c *conn) eval(ctx context.Context, call scriptCall) (any, error) {
+	cmd := call.command(ctx)
 	send := func() error { return c.rdb.Process(ctx, once{cmd}) }
 	request := c.node.watch(ctx, c.key)
 	err := c.do(ctx, send)
@@ -66,7 +67,7 @@ func (c *conn) eval(ctx context.Context, cmd *goredis.Cmd) (any, error) {
 	if failure.ReadOnly(err) {
 		err = c.node.findMaster(err, func() error {
 			c.rdb.Close()
-			c.rdb, cmd = connOf(c.node.single), goredis.NewCmd(ctx, cmd.Args()...)
+			c.rdb, cmd = connOf(c.node.single), call.command(ctx)
 			return c.do(ctx, send)
 		})
 	}

@@ -9,6 +9,9 @@
 // redis.Ring or redis.MultiDBClient picks whichever server it can reach, so two clients
 // could hold the same lock on different servers.
 //
+// Set DialerRetries to 1 in a ClusterClient. By default, go-redis can spend 25 s dialling a dead
+// master before it finds the new one, and leases can expire in that time.
+//
 // # Reading the source
 //
 //   - batch.go sends the batches, and congestion.go holds them back while the pool is congested.
@@ -42,6 +45,10 @@ import (
 
 // New returns a backend that uses rdb, with the default options. It does no I/O: if the
 // server is unreachable or too old, the first request fails. New panics if rdb is nil.
+//
+// To prefix keys, set [redis.Options].Prefix and pass a client without a prefix hook: pipelines
+// skip ProcessHook, and Durability skips a ClusterClient's hooks, so two callers could hold the
+// same lock.
 func New(rdb goredis.UniversalClient) driver.Backend {
 	b, err := redis.New(NewNode(rdb), nil)
 	if err != nil {
@@ -188,7 +195,7 @@ func (n *node) eval(ctx context.Context, verb any, script string, keys []string,
 		key = keys[0]
 	}
 	request := n.watch(ctx, key)
-	v, err := n.await(ctx, evalCommand(ctx, verb, script, keys, args))
+	v, err := n.await(ctx, scriptCall{verb, script, keys, args})
 	request.End(err)
 	n.dropClosedFor(ctx, key, err)
 	return v, n.nameSilent(key, err)
@@ -212,12 +219,12 @@ func (n *node) nameSilent(key string, err error) error {
 	return failure.Advise("the cluster master "+master.Options().Addr+" does not respond", err)
 }
 
-// await sends cmd and waits for its reply. It returns no later than the deadline of ctx.
-func (n *node) await(ctx context.Context, cmd *goredis.Cmd) (any, error) {
+// await sends call and waits for its reply. It returns no later than the deadline of ctx.
+func (n *node) await(ctx context.Context, call scriptCall) (any, error) {
 	if n.keepsDeadline(ctx) {
-		return n.process(ctx, cmd)
+		return n.process(ctx, call)
 	}
-	return leaveAtDeadline(ctx, func() (any, error) { return n.process(ctx, cmd) })
+	return leaveAtDeadline(ctx, func() (any, error) { return n.process(ctx, call) })
 }
 
 // keepsDeadline reports whether go-redis returns by itself when ctx ends.
@@ -245,18 +252,27 @@ func (n *node) master(ctx context.Context, key string) (*goredis.Client, error) 
 	return leaveAtDeadline(ctx, func() (*goredis.Client, error) { return n.cluster.MasterForKey(ctx, key) })
 }
 
-// evalCommand builds an EVAL or EVALSHA command. verb has the type any because converting a
-// constant at the call site does not allocate.
-func evalCommand(ctx context.Context, verb any, script string, keys []string, args []any) *goredis.Cmd {
-	all := make([]any, 0, 3+len(keys)+len(args))
-	all = append(all, verb, script, len(keys))
-	for _, k := range keys {
-		all = append(all, k)
-	}
-	return goredis.NewCmd(ctx, append(all, args...)...)
+// A scriptCall is an EVAL or EVALSHA request.
+type scriptCall struct {
+	verb   any // not a string, because converting a constant at the call site does not allocate
+	script string
+	keys   []string
+	args   []any
 }
 
-func (n *node) process(ctx context.Context, cmd *goredis.Cmd) (any, error) {
+// command builds the command for one attempt. A retry must not reuse its arguments: a hook may have
+// prefixed the keys in place, and would prefix them again.
+func (c scriptCall) command(ctx context.Context) *goredis.Cmd {
+	all := make([]any, 0, 3+len(c.keys)+len(c.args))
+	all = append(all, c.verb, c.script, len(c.keys))
+	for _, k := range c.keys {
+		all = append(all, k)
+	}
+	return goredis.NewCmd(ctx, append(all, c.args...)...)
+}
+
+func (n *node) process(ctx context.Context, call scriptCall) (any, error) {
+	cmd := call.command(ctx)
 	var err error
 	if n.gatherer != nil {
 		err = n.gatherer.Do(ctx, cmd)
@@ -268,7 +284,7 @@ func (n *node) process(ctx context.Context, cmd *goredis.Cmd) (any, error) {
 	}
 	if failure.ReadOnly(err) {
 		err = n.findMaster(err, func() error {
-			cmd = goredis.NewCmd(ctx, cmd.Args()...)
+			cmd = call.command(ctx)
 			return n.timely(ctx).Process(ctx, once{cmd})
 		})
 	}

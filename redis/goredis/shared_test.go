@@ -44,6 +44,38 @@ func TestALockSurvivesASwitchover(t *testing.T) {
 	})
 }
 
+func TestARetryIsNotPrefixedTwice(t *testing.T) {
+	t.Parallel()
+	redistest.Switchover(t, func(t *testing.T, addr string) redis.Node {
+		rdb := newClient(t, addr, func(o *goredis.Options) { o.PoolSize = 20 }).rdb
+		rdb.AddHook(prefixHook("app:"))
+		return adapter.NewNode(rdb)
+	})
+}
+
+// A prefixHook prefixes the keys of scripts in place.
+type prefixHook string
+
+func (p prefixHook) rewrite(cmds ...goredis.Cmder) {
+	for _, cmd := range cmds {
+		if args := cmd.Args(); cmd.Name() == "eval" || cmd.Name() == "evalsha" {
+			for i := range args[2].(int) {
+				args[3+i] = string(p) + args[3+i].(string)
+			}
+		}
+	}
+}
+
+func (prefixHook) DialHook(next goredis.DialHook) goredis.DialHook { return next }
+
+func (p prefixHook) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
+	return func(ctx context.Context, cmd goredis.Cmder) error { p.rewrite(cmd); return next(ctx, cmd) }
+}
+
+func (p prefixHook) ProcessPipelineHook(next goredis.ProcessPipelineHook) goredis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []goredis.Cmder) error { p.rewrite(cmds...); return next(ctx, cmds) }
+}
+
 // userOf sends every other command in a pipeline, because pipelines have their own pool.
 func userOf(t *testing.T, rdb goredis.UniversalClient) redistest.User {
 	t.Cleanup(func() { rdb.Close() })
