@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"reflect"
 	"sync"
@@ -12,7 +13,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+
+	"github.com/pawlock/pawl/driver"
 )
+
+// errNoConnection rejects a client from clientv3.NewCtxClient or v3client.New. Only the gRPC API lets
+// us choose the ID of a lease.
+var errNoConnection = fmt.Errorf("%w: the etcd client has no gRPC connection: create it with clientv3.New, even for an embedded server", driver.ErrUnsupported)
 
 // A connection carries a request. It is either the etcd client's own connection, or a [spareConn].
 type connection struct {
