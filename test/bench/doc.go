@@ -9,8 +9,8 @@
 //
 //	make bench-growth
 //
-// those of its section on growth: what a lock of pawl costs the more waiters, keys and
-// processes there are. Its section on bursts has commands of its own. Without their flags
+// shows what a lock of pawl costs the more waiters, keys and processes there are.
+// docs/internals/benchmarks.md has that table, and the other commands. Without their flags
 // the tests are a short run that shows that everything works, and no measurement.
 //
 // It is a module of its own outside go.work, so that the libraries it compares

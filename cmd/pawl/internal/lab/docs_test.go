@@ -39,12 +39,12 @@ func TestDocsOfGuaranteesNameTheirScenarios(t *testing.T) {
 	want := map[string]string{}
 	for _, s := range lab.Scenarios() {
 		if want[s.Guarantee] == "" {
-			want[s.Guarantee] = "In the [lab](../guides/lab.md): `" + s.Name + "`.\n"
+			want[s.Guarantee] = "In the [lab](../guides/redis-locks.md#the-lab): `" + s.Name + "`.\n"
 		} else {
 			want[s.Guarantee] = strings.TrimSuffix(want[s.Guarantee], ".\n") + ", `" + s.Name + "`.\n"
 		}
 	}
-	line := regexp.MustCompile("(?m)^In the \\[lab\\]\\(../guides/lab\\.md\\): .*\\.\n")
+	line := regexp.MustCompile("(?m)^In the \\[lab\\]\\(../guides/redis-locks\\.md#the-lab\\): .*\\.\n")
 	sections := strings.Split(read(t, "reference/guarantees.md"), "\n## ")
 	for i, section := range sections[1:] {
 		name, _, _ := strings.Cut(section, "\n")
