@@ -92,7 +92,7 @@ func New(b driver.Backend, opts *Options) (*Client, error) {
 // With returns a client for locks that need different options. A zero field keeps its value
 // from c.
 //
-//	err := client.With(pawl.Options{TTL: time.Minute, Label: "order 17"}).Mutex("k").Do(ctx, f)
+//	err := client.With(pawl.Options{Wait: time.Minute, Label: "order 17"}).Mutex("k").Do(ctx, f)
 //
 // The two clients share everything else, including connections and goroutines, and closing
 // one closes both. With is cheap enough to call for every lock. However, goroutines with

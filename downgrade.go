@@ -14,8 +14,18 @@ import (
 // another writer in between.
 //
 //	lease, err := client.WriteLock("catalogue").Acquire(ctx)
-//	...
-//	err = lease.Downgrade(ctx, client.ReadLock("catalogue"))
+//	if err != nil {
+//		return err
+//	}
+//	defer lease.Release(ctx)
+//	ctx = lease.Context(ctx)
+//	if err := write(ctx); err != nil {
+//		return err
+//	}
+//	if err := lease.Downgrade(ctx, client.ReadLock("catalogue")); err != nil {
+//		return err
+//	}
+//	return read(ctx)
 //
 // The lease keeps its options and its token number. The freed units are available to
 // waiters immediately. There is no upgrade, because two holders that both upgraded would

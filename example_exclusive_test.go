@@ -70,10 +70,16 @@ func ExampleOptions_maxHold() {
 func ExampleOptions_grace() {
 	store := new(memory.Store)
 	client, _ := pawl.New(memory.New(store), &pawl.Options{Grace: time.Minute})
+	defer client.Close()
 	ctx := context.Background()
-	lease, _ := client.Mutex("disk").Acquire(ctx)
-	_ = lease.Release(ctx)
-	_, err := client.Mutex("disk").TryAcquire(ctx)
+	lease, err := client.Mutex("disk").Acquire(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := lease.Release(ctx); err != nil {
+		log.Fatal(err)
+	}
+	_, err = client.Mutex("disk").TryAcquire(ctx)
 	fmt.Println(err)
 	// Output: <nil>
 }
@@ -114,13 +120,20 @@ func ExampleLock_Acquire() {
 func ExampleLock_TryAcquire() {
 	client, _ := pawl.New(memory.New(nil), &pawl.Options{Label: "nightly"})
 	defer client.Close()
+	ctx := context.Background()
+	writeReport := func(ctx context.Context) error {
+		fmt.Println("writing the report")
+		return ctx.Err()
+	}
 	for range 2 {
-		lease, err := client.Mutex("report").TryAcquire(context.Background())
+		lease, err := client.Mutex("report").TryAcquire(ctx)
 		var held *pawl.HeldError
 		switch {
 		case err == nil:
-			defer lease.Release(context.Background())
-			fmt.Println("writing the report")
+			defer lease.Release(ctx)
+			if err := writeReport(lease.Context(ctx)); err != nil { // cancelled if the lock is lost
+				log.Print(err)
+			}
 		case errors.As(err, &held):
 			fmt.Println(held.Holder.Label, "is at it")
 		default:
@@ -150,15 +163,17 @@ func ExampleLock_Key() {
 	// Output: invoice/42
 }
 
-// One lock has a TTL of its own, waits for a minute at most, and says what it is for.
+// One lock waits for a minute at most, is held for five at most, and says what it is for.
 func ExampleClient_With() {
 	client, _ := pawl.New(memory.New(nil), nil)
 	defer client.Close()
 	ctx := context.Background()
-	order := client.With(pawl.Options{TTL: 5 * time.Minute, Wait: time.Minute, Label: "order 17"})
+	order := client.With(pawl.Options{Wait: time.Minute, MaxHold: 5 * time.Minute, Label: "order 17"})
 	err := order.Mutex("k").Do(ctx, func(ctx context.Context, _ *pawl.Lease) error {
 		state, err := client.Inspect(ctx, "k")
-		fmt.Println("held by", state.Holders[0].Label)
+		for _, holder := range state.Holders {
+			fmt.Println("held by", holder.Label)
+		}
 		return err
 	})
 	fmt.Println(err)

@@ -27,24 +27,29 @@ func ExampleLease_Detach() {
 		}
 		defer lease.Release(ctx) // does nothing after a successful Detach
 		handle, err := lease.Detach(ctx)
-		if err == nil {
-			queue <- handle
+		if err != nil {
+			return err
 		}
-		return err
+		queue <- handle
+		return nil
 	}
-	work := func(handle string) error {
+	pay := func(ctx context.Context) error {
+		fmt.Println("paying invoice/42")
+		return ctx.Err()
+	}
+	work := func(ctx context.Context, handle string) error {
 		lease, err := worker.Resume(ctx, handle)
 		if err != nil {
 			return err
 		}
 		defer lease.Release(ctx)
-		fmt.Println("paying", lease.Key())
-		return nil
+		ctx = lease.Context(ctx) // for your work: cancelled if the lock is lost
+		return pay(ctx)
 	}
 
 	if err := enqueue(); err != nil {
 		fmt.Println(err) // ErrHeld if the invoice already has a job
-	} else if err := work(<-queue); err != nil {
+	} else if err := work(ctx, <-queue); err != nil {
 		fmt.Println(err) // ErrLost if the job came too late
 	}
 	// Output: paying invoice/42

@@ -61,7 +61,7 @@ func ExampleClient_ForceRelease() {
 	client, _ := pawl.New(memory.New(nil), &pawl.Options{Label: "operator"})
 	defer client.Close()
 	ctx := context.Background()
-	stuck, err := client.Mutex("reindex").Acquire(ctx)
+	stuck, err := client.With(pawl.Options{Label: "worker 7"}).Mutex("reindex").Acquire(ctx)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -70,16 +70,16 @@ func ExampleClient_ForceRelease() {
 		log.Fatal(err)
 	}
 	for _, holder := range state.Holders {
-		if holder.Held {
-			err = client.ForceRelease(ctx, "reindex", holder.ID, "it hangs")
+		if holder.Held && holder.Label == "worker 7" { // by now, a healthy successor may hold the lock
+			if err := client.ForceRelease(ctx, "reindex", holder.ID, "it hangs"); err != nil {
+				log.Fatal(err)
+			}
 		}
 	}
-	fmt.Println(err)
 	fmt.Println(stuck.Renew(ctx))
 	_, err = client.Mutex("reindex").TryAcquire(ctx)
 	fmt.Println("free:", err == nil)
 	// Output:
-	// <nil>
 	// pawl: hold "reindex" (memory): lost: forced by operator (it hangs)
 	// free: true
 }
@@ -93,8 +93,11 @@ func ExampleLease_ID() {
 		log.Fatal(err)
 	}
 	state, err := client.Inspect(ctx, lease.Key())
-	fmt.Println(err, state.Holders[0].ID == lease.ID())
-	// Output: <nil> true
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(state.Holders[0].ID == lease.ID())
+	// Output: true
 }
 
 func ExampleLease_Key() {

@@ -115,7 +115,9 @@ func ExampleElection_Observe() {
 		cancel()
 	}
 	for leader, err := range client.Election("scheduler").Observe(ctx) {
-		if err == nil && leader.Held { // else the store is in trouble, or nobody leads
+		if err != nil {
+			log.Print(err)
+		} else if leader.Held { // else nobody leads
 			connect(leader.Label)
 		}
 	}
@@ -163,7 +165,7 @@ func ExampleClient_Once() {
 	// false <nil>
 }
 
-// A machine that can't do the job leaves it to the next.
+// A machine that can't do the job leaves it to a later caller.
 func ExampleOnce_Do() {
 	store := new(memory.Store)
 	down := errors.New("the database is down")
@@ -173,7 +175,8 @@ func ExampleOnce_Do() {
 	} {
 		client, _ := pawl.New(memory.New(store), nil)
 		defer client.Close()
-		ran, err := client.Once("nightly report", 22*time.Hour).Do(context.Background(), func(ctx context.Context, _ *pawl.Lease) error {
+		jobs := client.With(pawl.Options{MaxHold: 6 * time.Hour})
+		ran, err := jobs.Once("nightly report", 22*time.Hour).Do(context.Background(), func(ctx context.Context, _ *pawl.Lease) error {
 			if err := connect(ctx); err != nil {
 				return fmt.Errorf("%w: %w", pawl.ErrRetry, err)
 			}
@@ -191,7 +194,7 @@ func ExampleOnce_Lock() {
 	client, _ := pawl.New(memory.New(nil), &pawl.Options{Label: "web-3"})
 	defer client.Close()
 	ctx := context.Background()
-	once := client.Once("nightly report", 22*time.Hour)
+	once := client.With(pawl.Options{MaxHold: 6 * time.Hour}).Once("nightly report", 22*time.Hour)
 	if _, err := once.Do(ctx, func(context.Context, *pawl.Lease) error { return nil }); err != nil {
 		log.Fatal(err)
 	}

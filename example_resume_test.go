@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"time"
 
 	"github.com/pawlock/pawl"
@@ -33,8 +34,14 @@ func ExampleClient_Resume() {
 	client, _ := pawl.New(memory.New(nil), nil)
 	defer client.Close()
 	ctx := context.Background()
-	handler, _ := client.Mutex("invoice/42").TryAcquire(ctx)
-	handle, _ := handler.Detach(ctx)
+	handler, err := client.Mutex("invoice/42").TryAcquire(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	handle, err := handler.Detach(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	for range 2 {
 		lease, err := lockFor(ctx, client, Job{ID: "7", Key: "invoice/42", Handle: handle})

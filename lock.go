@@ -40,6 +40,7 @@ func (l *Lock) exclusive() bool { return l.weight == l.capacity }
 //		return err
 //	}
 //	defer lease.Release(ctx)
+//	return work(lease.Context(ctx)) // cancelled if the lease is lost
 //
 // If the wait times out or is cancelled, Acquire returns the context's error, joined with
 // the [*HeldError] or the store error that kept it waiting. After any error the caller

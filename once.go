@@ -28,8 +28,8 @@ type Once struct{ lock *Lock }
 //	jobs := client.With(pawl.Options{MaxHold: 6 * time.Hour}) // a hung run must not block later ones
 //	ran, err := jobs.Once("report", 22*time.Hour).Do(ctx, sendReport)
 //
-// Using it returns [ErrInvalid] if the period is not positive or exceeds the store's limit. Valid
-// keys and the other errors are the same as for a [Lock].
+// Using it returns [ErrInvalid] if the period is not positive or exceeds the store's limit, such as
+// a Redis quarantine. Valid keys and the other errors are the same as for a [Lock].
 func (c *Client) Once(key string, every time.Duration) *Once {
 	checked := *c
 	switch longest := c.traits.MaxTTL - c.opts.Grace; {

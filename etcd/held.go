@@ -12,6 +12,10 @@ import (
 //		If(etcd.Held(lease.Key(), lease.ID(), nil)).
 //		Then(clientv3.OpPut("invoice/42", "paid")).
 //		Commit()
+//	if err == nil && !resp.Succeeded {
+//		err = pawl.ErrLost
+//	}
+//	return err
 //
 // The transaction must contain at least one operation. Otherwise a member evaluates it against
 // its local state, which may be stale.

@@ -2,6 +2,7 @@ package etcd_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"testing"
@@ -73,28 +74,27 @@ func ExampleHeld() {
 }
 
 // payFor is as in docs/guides/fencing.md.
-func payFor(ctx context.Context, client *clientv3.Client, lease *pawl.Lease) (bool, error) {
+func payFor(ctx context.Context, client *clientv3.Client, lease *pawl.Lease) error {
 	resp, err := client.Txn(ctx).
 		If(etcd.Held(lease.Key(), lease.ID(), nil)).
 		Then(clientv3.OpPut("invoice/42", "paid")).
 		Commit()
-	if err != nil {
-		return false, err
+	if err == nil && !resp.Succeeded {
+		err = pawl.ErrLost
 	}
-	return resp.Succeeded, nil
+	return err
 }
 
 func TestTheTransactionOfTheDocument(t *testing.T) {
 	t.Parallel()
 	store := connect(t, testserver.SharedEtcd(t, false).Addr)
 	lease := mustAcquire(t, newClient(t, etcd.New(store, nil), time.Minute).Mutex("invoice/42"))
-	for _, want := range []bool{true, false} {
-		if got, err := payFor(t.Context(), store, lease); got != want || err != nil {
-			t.Errorf("got %v, %v, want %v", got, err, want)
-		}
-		if want {
-			mustRelease(t, lease)
-		}
+	if err := payFor(t.Context(), store, lease); err != nil {
+		t.Errorf("the holder: got %v, want no error", err)
+	}
+	mustRelease(t, lease)
+	if err := payFor(t.Context(), store, lease); !errors.Is(err, pawl.ErrLost) {
+		t.Errorf("after the release: got %v, want ErrLost", err)
 	}
 }
 

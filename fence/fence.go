@@ -8,7 +8,7 @@
 //
 //	err := client.Mutex("invoice/42").Do(ctx, func(ctx context.Context, lease *pawl.Lease) error {
 //		return fence.Do(ctx, guard, "invoice/42", func(ctx context.Context) error {
-//			return write(ctx) // not called if a later holder has written
+//			return write(ctx) // rejected if a later holder has written
 //		})
 //	})
 //

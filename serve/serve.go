@@ -3,14 +3,23 @@
 // dashboard shows who holds each lock.
 //
 //	h, err := serve.New(goredis.New(rdb), nil)
-//	http.ListenAndServe("localhost:8080", h)
+//	if err != nil {
+//		return err
+//	}
+//	defer h.Close()
+//	return http.ListenAndServe("localhost:8080", h)
 //
 // A [Handler] keeps all locks in the store. Servers on the same store are therefore
 // interchangeable, and killing one loses no lock.
 //
 // To mount the handler under a prefix, use [http.StripPrefix]. The dashboard uses only relative
-// links, so it also works behind a proxy:
+// links, so it also works behind a proxy. If other machines can reach the handler, set
+// [Options].Authorize, or any caller can force a release:
 //
+//	h, err := serve.New(goredis.New(rdb), &serve.Options{Authorize: authorize})
+//	if err != nil {
+//		return err
+//	}
 //	mux.Handle("/locks/", http.StripPrefix("/locks", h))
 //
 // # The API
@@ -76,7 +85,8 @@ import (
 type Options struct {
 	// Authorize authenticates a request, and returns its user and role. It is called again
 	// repeatedly while an event stream is open. By default everybody is an Operator, and the server
-	// accepts only requests for localhost and loopback addresses.
+	// accepts only requests whose Host header names localhost or a loopback address. Any caller can
+	// send that header, so listen only on a loopback address then.
 	Authorize func(*http.Request) (user string, role Role)
 
 	// Prefixes returns the key prefixes that a user may access. The user can neither see nor change

@@ -11,12 +11,7 @@ import (
 // The worker may be paused at any point, for any time. If another worker has got the lock
 // meanwhile, Held returns an error, and nothing is committed.
 func ExampleHeld() {
-	pay := func(ctx context.Context, db *sql.DB) error {
-		client, err := pawl.New(sqlstore.New(db, sqlstore.PostgreSQL), nil)
-		if err != nil {
-			return err
-		}
-		defer client.Close()
+	pay := func(ctx context.Context, client *pawl.Client, db *sql.DB) error { // client keeps its locks in the database of db
 		lease, err := client.Mutex("invoice/42").Acquire(ctx)
 		if err != nil {
 			return err

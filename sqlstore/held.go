@@ -64,7 +64,9 @@ func Transact(ctx context.Context, db *sql.DB, d Dialect, lease Lease, opts *sql
 // client gets the lock before tx ends, even if the lease expires earlier. If it returns an error,
 // roll back. If the lease was lost, errors.Is(err, pawl.ErrLost) is true.
 //
-//	err = sqlstore.Held(ctx, tx, sqlstore.PostgreSQL, lease)
+//	if err := sqlstore.Held(ctx, tx, sqlstore.PostgreSQL, lease); err != nil {
+//		return err
+//	}
 //
 // A rollback to a savepoint from before Held ends the protection. On Galera, and on Group
 // Replication with several primaries, Held returns pawl.ErrUnsupported.

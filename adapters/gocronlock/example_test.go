@@ -27,20 +27,20 @@ func ExampleLocker() {
 		return ctx.Err()
 	}
 
-	locker := gocronlock.NewLocker(client, 5*time.Second)
+	jobs := client.With(pawl.Options{MaxHold: 6 * time.Hour}) // a hung run must not block later nights
+	locker := gocronlock.NewLocker(jobs, 5*time.Second)
 	s, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
 	if err != nil {
 		log.Fatal(err)
 	}
+	report := func(_ uuid.UUID, job string, err error) { log.Printf("%s: %v", job, err) } // gocron itself logs nothing
 	_, err = s.NewJob(
 		gocron.CronJob("0 3 * * *", false),
 		gocron.NewTask(func(ctx context.Context) error {
 			return sendBills(locker.Context(ctx)) // ends if the lock is lost
 		}),
 		gocron.WithName("bills"),
-		gocron.WithEventListeners(gocron.AfterLockError(func(_ uuid.UUID, job string, err error) {
-			log.Printf("%s was skipped: %v", job, err) // gocron itself logs nothing, even in an outage
-		})),
+		gocron.WithEventListeners(gocron.AfterLockError(report), gocron.AfterJobRunsWithError(report)),
 	)
 	if err != nil {
 		log.Fatal(err)

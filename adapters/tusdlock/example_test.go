@@ -29,7 +29,7 @@ func Example() {
 	store := filestore.New(dir)
 
 	composer := handler.NewStoreComposer()
-	store.UseIn(composer)
+	store.UseIn(composer) // all servers must share this store
 	tusdlock.New(client).UseIn(composer)
 	h, err := handler.NewHandler(handler.Config{BasePath: "/files/", StoreComposer: composer})
 	if err != nil {

@@ -2,14 +2,15 @@
 // one request at a time works on an upload:
 //
 //	composer := handler.NewStoreComposer()
-//	store.UseIn(composer)
+//	store.UseIn(composer) // all servers must share this store
 //	tusdlock.New(client).UseIn(composer)
 //	h, err := handler.NewHandler(handler.Config{BasePath: "/files/", StoreComposer: composer})
 //
 // A browser that loses its connection resumes the upload in a new request, perhaps on another
 // server, while the old request still waits for data. The new request then asks the old one to
 // release the lock. The old request learns of this at its next renewal, by default within 10
-// seconds. To shorten that delay, set [pawl.Options].RenewEvery.
+// seconds, which is a third of the TTL. The new request fails after tusd's AcquireLockTimeout, by
+// default 20 seconds, so with a longer TTL set [pawl.Options].RenewEvery.
 package tusdlock
 
 import (

@@ -24,20 +24,22 @@ type Part struct {
 // to your own transaction, so that the transaction succeeds only if no later holder has written
 // in the meantime:
 //
-//	for {
-//		part, err := guard.Check(ctx, "invoice/42", token)
-//		if err != nil {
-//			return err // for example, a *fence.StaleError
-//		}
-//		resp, err := client.Txn(ctx).
-//			If(append(part.If, clientv3.Compare(clientv3.Value("invoice/42"), "=", "open"))...).
-//			Then(append(part.Then, clientv3.OpPut("invoice/42", "paid"))...).
-//			Commit()
-//		...
+//	part, err := guard.Check(ctx, "invoice/42", token)
+//	if err != nil {
+//		return err // a *fence.StaleError if the lock was lost
 //	}
+//	resp, err := client.Txn(ctx).
+//		If(append(part.If, clientv3.Compare(clientv3.Value("invoice/42"), "=", "open"))...).
+//		Then(append(part.Then, clientv3.OpPut("invoice/42", "paid"))...).
+//		Commit()
+//	if err == nil && !resp.Succeeded {
+//		err = errors.New("invoice 42 is not open, or somebody else has written: look again")
+//	}
+//	return err
 //
 // If the transaction does not succeed, either your own conditions failed, or another client has
-// recorded a higher token: call Check again to find out. Use each part in one transaction only. A
+// recorded a token since Check. Before you retry, call Check again and read your data, or a
+// condition that stays false makes you retry forever. Use each part in one transaction only. A
 // transaction that writes to several resources needs a part for each.
 //
 // Check returns a [*fence.StaleError] or a [*fence.OtherLockError] if token is rejected. After any

@@ -9,9 +9,12 @@ import (
 // A Transport adds the Fencing-Token header to each request. It takes the token from the
 // request's context, which carries one if it derives from a lease's context:
 //
-//	client := &http.Client{Transport: &fencehttp.Transport{}}
-//	...
-//	err = lock.Do(ctx, func(ctx context.Context, _ *pawl.Lease) error {
+//	client := &http.Client{
+//		Transport: &fencehttp.Transport{},
+//		// A redirect can turn the PUT into a GET, whose 200 would look like a write.
+//		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+//	}
+//	err := lock.Do(ctx, func(ctx context.Context, _ *pawl.Lease) error {
 //		req, err := http.NewRequestWithContext(ctx, "PUT", "https://example.com/invoices/42", body)
 //		...
 //		resp, err := client.Do(req)

@@ -21,7 +21,9 @@ type PgxTx[Row, Tag any] interface {
 
 // CheckPgx is [Check] for a native pgx transaction, and returns the same errors:
 //
-//	err := fencesql.CheckPgx(ctx, tx, "invoice/42", lease.Token())
+//	if err := fencesql.CheckPgx(ctx, tx, "invoice/42", lease.Token()); err != nil {
+//		return err // roll back
+//	}
 //
 // The compiler infers the type arguments. If it can't, you have passed a pool or a connection.
 // Pass the outermost transaction, because rolling back a nested one removes the protection.

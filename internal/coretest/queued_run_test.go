@@ -55,7 +55,9 @@ func trigger(ctx context.Context, client *pawl.Client, work func(context.Context
 		return err
 	}
 	defer next.Release(ctx) // in case the wait fails
-	return client.Mutex("sync").Do(ctx, func(ctx context.Context, _ *pawl.Lease) error {
+
+	runs := client.With(pawl.Options{MaxHold: 6 * time.Hour}) // a hung run must not block later ones
+	return runs.Mutex("sync").Do(ctx, func(ctx context.Context, _ *pawl.Lease) error {
 		if err := next.Release(ctx); err != nil && !errors.Is(err, pawl.ErrLost) {
 			return err
 		}

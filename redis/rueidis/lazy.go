@@ -16,7 +16,8 @@ import (
 // Dial returns a node for [redis.New] that connects with option, and a function that closes its
 // connections:
 //
-//	node, hangUp := rueidis.Dial(rueidis.ClientOption{InitAddress: []string{"localhost:6379"}})
+//	// pawlrueidis is this package, and rueidis the client library.
+//	node, hangUp := pawlrueidis.Dial(rueidis.ClientOption{InitAddress: []string{"localhost:6379"}})
 //	defer hangUp()
 //	backend, err := redis.New(node, nil)
 //

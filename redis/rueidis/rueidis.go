@@ -1,6 +1,6 @@
 // Package rueidis stores pawl's locks in Redis, using a rueidis client:
 //
-//	client, err := pawl.New(rueidis.New(client), nil)
+//	client, err := pawl.New(rueidis.New(rdb), nil)
 //
 // Rueidis pipelines the requests of many goroutines over a few connections, which lowers the cost
 // per lock in a process that takes many locks concurrently. pawl never closes your client. However,
@@ -49,7 +49,7 @@ func New(client rueidis.Client) driver.Backend {
 
 // NewNode adapts client for [redis.New], which accepts options:
 //
-//	backend, err := redis.New(rueidis.NewNode(client), &redis.Options{Prefix: "app:"})
+//	backend, err := redis.New(rueidis.NewNode(rdb), &redis.Options{Prefix: "app:lock:"})
 //
 // NewNode panics if client is nil.
 func NewNode(client rueidis.Client) redis.Node {

@@ -3,6 +3,8 @@
 //
 //	db, err := sql.Open("pgx", "postgres://...") // with github.com/jackc/pgx/v5/stdlib
 //	...
+//	err = sqlstore.Migrate(ctx, db, sqlstore.PostgreSQL) // once
+//	...
 //	backend := pgnotify.New(db)
 //	defer backend.Close() // after the client, and before db
 //	client, err := pawl.New(backend, nil)

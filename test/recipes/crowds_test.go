@@ -53,7 +53,8 @@ func cached(ctx context.Context, client *pawl.Client, cache Cache, key string) (
 	flight := flights.DoChan(key, func() (value any, err error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Minute) // it outlives the first caller
 		defer cancel()
-		lock := client.With(pawl.Options{Wait: time.Minute}).Mutex("cache/" + key)
+		defer context.AfterFunc(ctx, func() { flights.Forget(key) })() // later callers must not join a hung computation
+		lock := client.With(pawl.Options{Wait: time.Minute, MaxHold: 5 * time.Minute}).Mutex("cache/" + key)
 		err = lock.Do(ctx, func(ctx context.Context, _ *pawl.Lease) (err error) {
 			var ok bool
 			if value, ok = cache.Get(ctx, key); !ok {
