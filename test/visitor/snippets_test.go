@@ -41,7 +41,8 @@ func TestTheCodeInTheDocumentsIsTested(t *testing.T) {
 				continue
 			}
 			found++
-			// Parts that an empty line separates may be apart in a test.
+			// Parts that an empty line separates may be apart in a test. error_checks_test.go
+			// makes sure that no error check is missing between them.
 			for part := range strings.SplitSeq(b.text, "\n\n") {
 				if !strings.Contains(tests.String(), flat(part)) {
 					t.Errorf("%s:%d: no test has this code:\n%s", doc, b.line, part)
