@@ -38,4 +38,13 @@ func TestTheEtcdRestoreStepsRaiseCopiedTokens(t *testing.T) {
 	if without, with := tokenAfterRestore("true"), tokenAfterRestore(steps[0].text); with < without+1e8 {
 		t.Errorf("got the token %d, want one far above %d, which was issued after the backup", with, without)
 	}
+	for fault, setup := range map[string]string{
+		"no PREFIX":         "unset PREFIX",
+		"a failing listing": "etcdctl() { return 1; }",
+		"one failing write": `etcdctl() { case "$1 $2" in "get --prefix") printf 'a\n\nb\n' ;; get*) echo 1 ;; "put a") return 1 ;; esac; }`,
+	} {
+		if got := run(t, bin, env, "sh", "-c", setup+"\n"+steps[0].text+`echo "exit $?"`); strings.Contains(got, "exit 0") {
+			t.Errorf("%s: got %q, want a failure", fault, got)
+		}
+	}
 }

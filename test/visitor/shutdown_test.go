@@ -20,6 +20,22 @@ func variants() []variant {
 			`"github.com/pawlock/pawl/redis/goredis"`, `goredis "github.com/pawlock/pawl/redis/rueidis"`,
 			connect, `rdb := must(rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{"localhost:6379"}}))`,
 		}},
+		{"quorum", "redlock", []string{
+			`"github.com/pawlock/pawl/storeurl"`, `"github.com/pawlock/pawl/quorum"; "github.com/redis/go-redis/v9"`,
+			`backend, err := storeurl.Open(os.Getenv("PAWL_URL"), goredis.Opener())`, `var nodes []quorum.Node
+			for _, addr := range []string{"localhost:6379", "localhost:6380", "localhost:6381"} {
+				rdb := redis.NewClient(&redis.Options{Addr: addr})
+				defer rdb.Close()
+				nodes = append(nodes, quorum.Node{Name: addr, Backend: goredis.New(rdb), Probe: goredis.Probe(rdb)})
+			}
+			backend, err := quorum.New(nodes, nil)`,
+		}},
+		{"natsconn", "nats", []string{
+			`"github.com/pawlock/pawl/storeurl"`, `natsgo "github.com/nats-io/nats.go"`,
+			`backend, err := storeurl.Open(os.Getenv("PAWL_URL"), nats.Opener())`,
+			`conn, err := natsgo.Connect("nats://localhost:4222", natsgo.MaxReconnects(-1), natsgo.IgnoreAuthErrorAbort(), natsgo.PingInterval(2*time.Second))`,
+			`defer backend.Close()`, `defer conn.Close(); backend := nats.New(conn, nil); defer backend.Close()`,
+		}},
 		{"pgnotify", "postgresql", []string{
 			`"database/sql"`, `"database/sql"; "github.com/jackc/pgx/v5/pgxpool"; "github.com/pawlock/pawl/sqlstore/pgnotify"`,
 			`_ "github`, `"github`,

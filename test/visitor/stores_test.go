@@ -101,7 +101,7 @@ func (s store) runPage(t *testing.T, program, name string) {
 func pageName(path string) string { return strings.TrimSuffix(filepath.Base(path), ".md") }
 
 // buildPages links the programs of all pages into one, because linking takes most of the time.
-// $PAGE chooses among them. They get the addresses of the test's servers.
+// $PAGE chooses among them. They get the addresses of the test's servers, and its directory.
 // That of the stores' index also gets all openers.
 func buildPages(t *testing.T, pages []string) string {
 	dir := t.TempDir()
@@ -121,6 +121,7 @@ func buildPages(t *testing.T, pages []string) string {
 		}
 		text = strings.Replace(text, "\t<-ctx.Done()\n", "\t<-ctx.Done(); hangIfAsked()\n", 1) // the work of the leader
 		text = address.ReplaceAllString(text, `" + addrOf("$1") + "`)
+		text = strings.NewReplacer("/var/lib/app", dir, "/var/lib", dir).Replace(text)
 		add(name, fmt.Sprintf("//line %s:%d\n%s", name, b.line, text))
 		mains += fmt.Sprintf("%q: main_%s,", name, name)
 	}
