@@ -3,11 +3,7 @@
 #   docker build -t pawl .
 #   docker run --rm -e PAWL_URL=redis://lock.example.com pawl ls
 #
-# In the image of a command:
-#
-#   COPY --from=pawl /usr/local/bin/pawl /usr/local/bin/
-#   COPY --from=pawl /usr/share/doc/pawl /usr/share/doc/pawl
-#   ENTRYPOINT ["pawl", "run", "migrate", "--"]
+# For the image of a command, see docs/start/install.md#in-containers.
 
 FROM golang:1.26 AS build
 WORKDIR /src

@@ -7,6 +7,7 @@ groups:
       # during a gap in its samples, and the third finds a counter that is above 0 at its first scrape.
       # That loss may be old if Prometheus is new to the job, or if the target was down or had other
       # labels, so the third part ignores those. 7m leaves time to scrape each of a job's targets once.
+      # If you add a long-running process to an existing job, the rule reports its old losses once.
       - alert: PawlLockLost
         expr: |
           sum by (class, reason) (
@@ -45,6 +46,7 @@ groups:
 
       # An election without a leader for two TTLs, or another lock that its waiters don't get.
       # If Prometheus doesn't scrape all processes that take a lock, leave its class out.
+      # It needs a waiting candidate, and one class per election: see docs/guides/metrics.md#prometheus.
       - alert: PawlNoLeader
         expr: |
           sum by (class) (pawl_waiting) > 0

@@ -27,7 +27,7 @@ func (p *program) renewCommand() *cobra.Command {
 		Use:   "renew LOCK --handle HANDLE",
 		Short: "Renew a lock from pawl acquire, restarting its TTL",
 		Example: `  pawl renew deploy --handle-file h
-  pawl renew deploy --handle "$PAWL_HANDLE" --ttl 10m`,
+  pawl renew deploy   # uses PAWL_HANDLE, from pawl acquire --export`,
 		Long: `Restart the TTL of a lock acquired with pawl acquire. If the lock was lost, pawl exits with 79.
 It never reacquires the lock.
 

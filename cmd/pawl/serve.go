@@ -55,7 +55,7 @@ PAWLOCK_SECRET as a bearer token.
 Locks are kept in the store, so none are lost if the server stops. Several servers can share one store.`,
 		Example: `  pawl serve                                     # local access only, at http://localhost:7295
 
-  (umask 077; echo "anna:$(openssl rand -hex 20)" >>users)
+  grep -qs ^anna: users || (umask 077; echo "anna:$(openssl rand -hex 20)" >>users)
   pawl serve --listen :7295 --users users        # allow remote access`,
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -14,7 +14,7 @@ func (p *program) sqlCommand() *cobra.Command {
 		Short: "Print the SQL schema for locks",
 		Long: `Print the SQL that creates the lock tables if they do not exist. The CLI and package sqlstore keep their locks
 there. For MariaDB, use mysql. For the table that fencing guards need, see pawl fence sql.`,
-		Example: `  pawl sql --dialect postgres | psql invoices
+		Example: `  pawl sql --dialect postgres | psql -v ON_ERROR_STOP=1 invoices
   pawl run --url postgres://localhost/invoices nightly -- ./report`,
 	}, func(d fencesql.Dialect) string { return sqlstore.Migration(sqlstore.Dialect(d)) })
 }
@@ -24,7 +24,7 @@ func (p *program) fenceSQLCommand() *cobra.Command {
 		Short: "Print the SQL schema for fencing guards",
 		Long: `Print the SQL that creates the pawl_fence table if it does not exist. Package fencesql stores the highest
 tokens there, as does any program that follows docs/internals/protocol.md. For MariaDB, use mysql.`,
-		Example: `  pawl fence sql --dialect postgres | psql invoices`,
+		Example: `  pawl fence sql --dialect postgres | psql -v ON_ERROR_STOP=1 invoices`,
 	}, fencesql.Migration)
 }
 

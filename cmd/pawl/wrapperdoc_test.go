@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -48,9 +49,11 @@ func TestTheCronJobOfTheDocumentsIsValid(t *testing.T) {
 	var job struct {
 		Kind string
 		Spec struct {
-			JobTemplate struct {
+			StartingDeadline int `yaml:"startingDeadlineSeconds"`
+			JobTemplate      struct {
 				Spec struct {
-					Template struct {
+					ActiveDeadline int `yaml:"activeDeadlineSeconds"`
+					Template       struct {
 						Spec struct {
 							RestartPolicy string `yaml:"restartPolicy"`
 							Containers    []struct {
@@ -71,6 +74,21 @@ func TestTheCronJobOfTheDocumentsIsValid(t *testing.T) {
 		t.Fatalf("got %+v, want a CronJob with one container", job)
 	}
 	dryRun(t, pod.Containers[0].Command)
+	seconds := func(flag string) int {
+		command := pod.Containers[0].Command
+		d, err := time.ParseDuration(command[slices.Index(command, flag)+1])
+		if err != nil {
+			t.Fatalf("%s: %v", flag, err)
+		}
+		return int(d.Seconds())
+	}
+	const shortestDay = 23 * 3600
+	if late := job.Spec.StartingDeadline; late == 0 || late+seconds("--every") >= shortestDay {
+		t.Errorf("got startingDeadlineSeconds %d, want a limit with which a late run's period expires before the next run", late)
+	}
+	if limit := job.Spec.JobTemplate.Spec.ActiveDeadline; limit <= seconds("--max-runtime") {
+		t.Errorf("got activeDeadlineSeconds %d, want more than --max-runtime: a pod that never starts blocks all later Jobs", limit)
+	}
 	if command := pod.Containers[0].Command; command[1] != "once" {
 		t.Errorf("got %q, want pawl once: pawl run would run the job in every cluster", command)
 	}
@@ -151,7 +169,7 @@ func TestTheUnitsStopBeforeALocalStore(t *testing.T) {
 
 func TestTheDeploymentsMakeOnlyTheGuidesUserAnOperator(t *testing.T) {
 	t.Parallel()
-	user := regexp.MustCompile(`echo "(\w+):.*>users`).FindStringSubmatch(read(t, "../../docs/guides/deploying.md"))[1]
+	user := regexp.MustCompile(`echo "(\w+):.*>users`).FindStringSubmatch(read(t, "../../docs/guides/http.md"))[1]
 	for _, name := range []string{"compose.yaml", "manifests.yaml"} {
 		if !strings.Contains(read(t, "../../examples/serve/"+name), `"--operators", "`+user+`"`) {
 			t.Errorf("%s: got no --operators %s", name, user)

@@ -6,9 +6,14 @@ metadata:
 spec:
   schedule: "0 3 * * *"
   concurrencyPolicy: Forbid
+  # The period of a run that starts hours late would block the next night's run.
+  startingDeadlineSeconds: 1800
   jobTemplate:
     spec:
+      # A failed report uses up the period, so a retry would skip it and succeed, hiding the failure.
       backoffLimit: 0
+      # A pod that never starts would block all later Jobs. Keep this above --max-runtime.
+      activeDeadlineSeconds: 25200
       template:
         spec:
           serviceAccountName: nightly
