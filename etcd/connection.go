@@ -3,7 +3,6 @@ package etcd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"reflect"
 	"sync"
@@ -13,13 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-
-	"github.com/pawlock/pawl/driver"
 )
-
-// errNoConnection rejects a client from clientv3.NewCtxClient or v3client.New. Only the gRPC API lets
-// us choose the ID of a lease.
-var errNoConnection = fmt.Errorf("%w: the etcd client has no gRPC connection: create it with clientv3.New, even for an embedded server", driver.ErrUnsupported)
 
 // A connection carries a request. It is either the etcd client's own connection, or a [spareConn].
 type connection struct {
@@ -29,6 +22,9 @@ type connection struct {
 }
 
 func (b *backend) connection() connection {
+	if b.requireConnection() != nil {
+		return connection{KV: b.client.KV, leases: pb.NewLeaseClient(missingConn{})}
+	}
 	return connection{b.client.KV, clientv3.RetryLeaseClient(b.client), b.client.ActiveConnection()}
 }
 
@@ -54,7 +50,7 @@ func (s *spareConns) open(ctx context.Context, client *clientv3.Client, silent *
 	// The user may have replaced the KV, for instance with one that adds a namespace. A request
 	// that went around it would lock another key.
 	endpoints := client.Endpoints()
-	if len(endpoints) == 0 || !reflect.DeepEqual(client.KV, clientv3.NewKV(client)) {
+	if len(endpoints) == 0 || client.ActiveConnection() == nil || !reflect.DeepEqual(client.KV, clientv3.NewKV(client)) {
 		return nil
 	}
 	s.mu.Lock()

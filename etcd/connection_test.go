@@ -2,11 +2,9 @@ package etcd
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/namespace"
 	"google.golang.org/grpc/connectivity"
 
@@ -56,15 +54,5 @@ func TestNoRequestGoesAroundANamespace(t *testing.T) {
 	r.client.KV = namespace.NewKV(r.client.KV, "app/")
 	if r.spares.open(t.Context(), r.client, nil) != nil {
 		t.Error("got an extra connection, whose requests would lock other keys")
-	}
-}
-
-// The in-process client of an embedded server is built like this one.
-func TestAClientWithoutAConnectionIsRejected(t *testing.T) {
-	r := newRig(t)
-	client := clientv3.NewCtxClient(t.Context())
-	client.KV = dial(t, r.addr).KV
-	if _, err := New(client, nil).Acquire(t.Context(), r.claim("k")); !errors.Is(err, driver.ErrUnsupported) {
-		t.Fatalf("got %v, want ErrUnsupported", err)
 	}
 }

@@ -39,9 +39,6 @@ func exchange[T any](ctx context.Context, b *backend, n int, send sender[T]) (v 
 	if err := b.closed(); err != nil {
 		return v, false, err
 	}
-	if b.client.ActiveConnection() == nil {
-		return v, false, errNoConnection
-	}
 	open, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var first sync.Once

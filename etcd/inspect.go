@@ -31,7 +31,9 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 	m := l.model()
 	st := m.Inspect(limit, driver.Instant{Wall: now})
 	for i, h := range st.Holders {
-		st.Holders[i] = b.holder(ctx, l, l.find(h.ID), now)
+		if st.Holders[i], err = b.holder(ctx, l, l.find(h.ID), now); err != nil {
+			return driver.State{}, err
+		}
 	}
 	for _, kv := range resp.Responses[2].GetResponseRange().Kvs {
 		if n := noticeOf([]*mvccpb.KeyValue{kv}); n != nil {
@@ -43,8 +45,11 @@ func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.St
 
 // holder tells of an entry what others may know. Asking the servers how long it
 // lasts takes an exchange of its own.
-func (b *backend) holder(ctx context.Context, l *line, e *entry, now time.Time) driver.Holder {
-	return driver.Holder{Claim: e.claim(l.lock), Held: e.Held, Done: e.Kept, Foreign: e.foreign, Left: l.capLeft(e, b.left(ctx, e)), Age: e.age(now)}
+func (b *backend) holder(ctx context.Context, l *line, e *entry, now time.Time) (driver.Holder, error) {
+	if err := b.requireConnection(); err != nil && e.lease != clientv3.NoLease {
+		return driver.Holder{}, err // without its TTL, the entry would seem never to expire
+	}
+	return driver.Holder{Claim: e.claim(l.lock), Held: e.Held, Done: e.Kept, Foreign: e.foreign, Left: l.capLeft(e, b.left(ctx, e)), Age: e.age(now)}, nil
 }
 
 // page is how many keys List reads at a time.
@@ -108,7 +113,7 @@ func (b *backend) yieldHolders(ctx context.Context, l *line, kvs []*mvccpb.KeyVa
 				yield(driver.Holder{}, context.Cause(ctx))
 				return false
 			}
-			if !yield(b.holder(ctx, l, e, now), nil) {
+			if h, err := b.holder(ctx, l, e, now); !yield(h, err) || err != nil {
 				return false
 			}
 		}

@@ -28,6 +28,9 @@ const triesPerMember = 2
 //
 // If repeatable is set, the request is also sent again after any other transient error.
 func skipLeaderless[T any](b *backend, repeatable bool, send sender[T]) sender[T] {
+	if b.requireConnection() != nil {
+		return send
+	}
 	members := len(b.client.Endpoints())
 	if members < 2 {
 		return send

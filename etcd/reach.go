@@ -20,6 +20,9 @@ import (
 // closed returns an error if the user has closed the client, which would look for a
 // connection until the time is over.
 func (b *backend) closed() error {
+	if b.client.Ctx() == nil { // no constructor has made this client
+		return errNoConnection
+	}
 	if err := b.client.Ctx().Err(); err != nil {
 		return fmt.Errorf("%w: etcd client: %w", driver.ErrClosed, err)
 	}
@@ -28,6 +31,9 @@ func (b *backend) closed() error {
 
 // connected waits for a connection to a member, and returns why there is none.
 func (b *backend) connected(ctx context.Context) error {
+	if err := b.requireConnection(); err != nil {
+		return err
+	}
 	conn := b.client.ActiveConnection()
 	for state := conn.GetState(); state != connectivity.Ready; state = conn.GetState() {
 		if why := cmp.Or(b.closed(), unreachable(ctx, b)); why != nil {
@@ -62,7 +68,7 @@ func unreachable(ctx context.Context, b *backend) error {
 }
 
 func dialFailure(ctx context.Context, conn *grpc.ClientConn) error {
-	if conn.GetState() != connectivity.TransientFailure {
+	if conn == nil || conn.GetState() != connectivity.TransientFailure {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
