@@ -85,7 +85,8 @@ func (e *UnfitError) Unwrap() error { return driver.ErrUnsupported }
 //	eviction    risk   the server may evict locks; a note without maxmemory, and
 //	                   a fault once it has evicted keys, unless AllowEviction is set
 //	restart     risk   without a quarantine, a restart or a failover may lose locks
-//	quarantine  risk   the server is in quarantine, or only other clients set one;
+//	quarantine  risk   the server is in quarantine, only other clients set one, or it
+//	                   is ignored because a cluster client is used on Sentinel;
 //	                   a fault if theirs differs, or the server can't support one
 //	durability  fault  the server can't provide Options.Durability
 //	clock       risk   the server's clock is more than half a second from the client's

@@ -65,6 +65,9 @@ func (c *check) quarantining(f *facts) {
 		c.find(Fault, "info", "grant the user +info", "a quarantine needs permission to run INFO")
 	case f.get("run_id") == "":
 		c.find(Fault, "quarantine", "remove Options.Quarantine, or use Redis or Valkey", "a quarantine needs a run_id, and this server has none")
+	case c.sharded && f.number("cluster_enabled") != 1:
+		c.find(Risk, "quarantine", "on Sentinel, create the go-redis client with NewFailoverClient, without RouteRandomly or RouteByLatency",
+			"Options.Quarantine is ignored, because the client is a cluster client, although the server is in no cluster: a failover can give a lock two holders")
 	case c.sharded:
 		c.find(Note, "quarantine", "do not rely on the quarantine", "a cluster has no quarantine: after a failover, tokens only jump ahead")
 	case !made || m.run != f.get("run_id"):

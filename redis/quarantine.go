@@ -34,6 +34,10 @@ import (
 // Redis Cluster is not protected, because each key would need its own marker. The option is
 // accepted there, but never delays a grant. It only limits the TTL to MaxTTL, and makes a
 // key's tokens jump ahead when its server changes.
+//
+// The same applies on Sentinel if go-redis gives you a cluster client: NewFailoverClusterClient
+// does, and so does NewUniversalClient with RouteRandomly, RouteByLatency or IsClusterMode. Use
+// NewFailoverClient instead. [Check] warns of this mistake.
 type Quarantine struct {
 	// MaxTTL is the longest TTL that a client may request; a longer one fails with ErrInvalid.
 	// It is also how long a restarted server grants no locks.

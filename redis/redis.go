@@ -46,7 +46,8 @@ type Options struct {
 
 	// Quarantine stops a server that may have lost its locks from granting new ones until the
 	// old ones have expired. Default none: after a failover, or a restart without its data, a
-	// server can grant a lock that is still held.
+	// server can grant a lock that is still held. It has no such effect with a cluster client, so
+	// on Sentinel create a go-redis client with NewFailoverClient.
 	Quarantine *Quarantine
 
 	// Durability specifies where a grant or renewal must be stored before it succeeds. Default:

@@ -284,6 +284,25 @@ func TestCheckOfACluster(t *testing.T) {
 	}
 }
 
+func TestCheckWarnsThatAClusterClientOnSentinelIgnoresTheQuarantine(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Steady: true})
+	for name, o := range map[string]goredis.UniversalOptions{
+		"plain": {}, "RouteRandomly": {RouteRandomly: true}, "RouteByLatency": {RouteByLatency: true},
+	} {
+		o.Addrs, o.MasterName, o.ReadTimeout = s.Addrs(), s.Name, patience
+		rdb := goredis.NewUniversalClient(&o)
+		defer rdb.Close()
+		_, all := checked(t, rdb, &redis.Options{Quarantine: &roomy})
+		warns := slices.ContainsFunc(all, func(f redis.Finding) bool {
+			return f.ID == "quarantine" && f.Severity == redis.Risk && strings.Contains(f.Do, "NewFailoverClient")
+		})
+		if want := name != "plain"; warns != want {
+			t.Errorf("%s: got %+v, want advice to use NewFailoverClient: %v", name, all, want)
+		}
+	}
+}
+
 func TestCheckOfNoServer(t *testing.T) {
 	nobody := net.JoinHostPort("127.0.0.1", testserver.FreePort(t))
 	_, err := redis.Check(t.Context(), adapter.NewNode(dial(t, nobody, func(o *goredis.Options) { o.DialerRetries = 1 })), nil)
