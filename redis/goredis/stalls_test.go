@@ -219,18 +219,34 @@ func TestLeasesOutliveAFrozenShardBehindAProxy(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := newDeployment(t, "cluster", 0, 200*time.Millisecond).connect(t)
 		holdLeases(t, n, 10, pawl.DefaultTTL)
-		var calls sync.WaitGroup
-		defer calls.Wait()
-		for began := time.Now(); time.Since(began) < pawl.DefaultTTL; time.Sleep(50 * time.Millisecond) {
-			calls.Go(func() {
-				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
-				defer cancel()
-				if _, err := n.Eval(ctx, hangingScript, []string{"a"}); err == nil {
-					t.Error("the frozen shard: got a reply, want none")
-				}
-			})
-		}
+		callFrozenShard(t, n)
 	})
+}
+
+// On a redis:// URL, renewals can share a pipeline with the requests for a frozen shard. The manual
+// advises a separate backend for long leases.
+func TestLeasesOnTheirOwnBackendOutliveAFrozenShardBehindADistantProxy(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		d := newDeployment(t, "single", 0, 60*time.Millisecond)
+		busy, own := d.connect(t), d.connect(t)
+		holdLeases(t, own, 10, pawl.DefaultTTL)
+		callFrozenShard(t, busy)
+	})
+}
+
+// callFrozenShard sends scripts that hang, for one default TTL.
+func callFrozenShard(t *testing.T, n redis.Node) {
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	for began := time.Now(); time.Since(began) < pawl.DefaultTTL; time.Sleep(50 * time.Millisecond) {
+		calls.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+			defer cancel()
+			if _, err := n.Eval(ctx, hangingScript, []string{"a"}); err == nil {
+				t.Error("the frozen shard: got a reply, want none")
+			}
+		})
+	}
 }
 
 func TestRenewalsShareBatchesDuringAFreeze(t *testing.T) {

@@ -52,7 +52,7 @@ func BenchmarkRecoveryWithTLS(b *testing.B) {
 	logging.Disable()
 	fmt.Println("| store | library | clients | control: served | recovery in seconds | lost leases | completed handshakes |")
 	fmt.Println("|---|---|---|---|---|---|---|")
-	runners := map[string]fleetRunner{"go-redis": goFleet(goredis.Opener()), "rueidis": goFleet(rueidis.Opener()), "Node": nodeFleet}
+	runners := map[string]fleetRunner{"go-redis": goFleet(goredis.Opener(), ""), "rueidis": goFleet(rueidis.Opener(), ""), "Node": nodeFleet}
 	for _, library := range []string{"go-redis", "rueidis", "Node"} {
 		for _, store := range []string{"Redis", "Sentinel", "Cluster"} {
 			if store == "Cluster" && library == "rueidis" {
@@ -63,6 +63,9 @@ func BenchmarkRecoveryWithTLS(b *testing.B) {
 			})
 		}
 	}
+	b.Run("Cluster/go-redis-small-pool", func(b *testing.B) {
+		fmt.Printf("| Cluster, pool_size=2 | go-redis | %d | %s |\n", *fleetSize, measureFleet(b, "Cluster", goFleet(goredis.Opener(), "&pool_size=2")))
+	})
 }
 
 // measureFleet returns the measured cells of a row.
@@ -108,9 +111,9 @@ func startOneMaster(b *testing.B, store string, o testserver.RedisOptions) (url 
 	return "redis://" + master.Addr, master
 }
 
-func goFleet(opener storeurl.Opener) fleetRunner {
+func goFleet(opener storeurl.Opener, moreParameters string) fleetRunner {
 	return func(b *testing.B, url string, certs *testserver.Certificates, started func()) (result fleetResult) {
-		url = fmt.Sprintf("rediss%s?ca=%s&cert=%s&key=%s", strings.TrimPrefix(url, "redis"), certs.CA, certs.ClientCert, certs.ClientKey)
+		url = fmt.Sprintf("rediss%s?ca=%s&cert=%s&key=%s", strings.TrimPrefix(url, "redis"), certs.CA, certs.ClientCert, certs.ClientKey) + moreParameters
 		clients, leases := openLeaders(b, url, opener)
 		started()
 		var mu sync.Mutex

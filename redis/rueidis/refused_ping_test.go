@@ -1,0 +1,160 @@
+package rueidis_test
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/rueidis"
+
+	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
+	"github.com/pawlock/pawl/redis"
+	adapter "github.com/pawlock/pawl/redis/rueidis"
+)
+
+// Rueidis adds a PING to each UNSUBSCRIBE, and panics on its own goroutine if the server refuses that
+// PING. A failure of these tests is therefore a crash of the test binary.
+
+// refusePing makes s respond to PING with the error code, and returns a function that ends this.
+func refusePing(t *testing.T, s *testserver.Redis, code string) (repair func()) {
+	var cure []any
+	switch code {
+	case "BUSY":
+		s.Do("CONFIG", "SET", "lua-time-limit", 10)
+		s.Client().Send("EVAL", "while true do end", 0)
+		cure = []any{"SCRIPT", "KILL"}
+	case "MISCONF":
+		setting := func(name string) string { return s.Do("CONFIG", "GET", name).([]any)[1].(string) }
+		if err := os.Mkdir(filepath.Join(setting("dir"), setting("dbfilename")), 0o700); err != nil { // the snapshot can't be saved
+			t.Fatal(err)
+		}
+		s.Do("CONFIG", "SET", "save", "3600 1")
+		s.Do("BGSAVE")
+		cure = []any{"CONFIG", "SET", "save", ""}
+	case "MASTERDOWN":
+		s.Do("CONFIG", "SET", "replica-serve-stale-data", "no")
+		s.Do("REPLICAOF", "127.0.0.1", testserver.FreePort(t))
+		cure = []any{"REPLICAOF", "NO", "ONE"}
+	}
+	polltest.Until(t, "PING gets "+code, func() bool {
+		_, err := s.Try("PING")
+		return err != nil && strings.Contains(err.Error(), code)
+	})
+	return func() {
+		time.Sleep(300 * time.Millisecond) // lets a connection return in the background
+		s.Do(cure...)
+		polltest.UntilNil(t, "PING succeeds", func() error { _, err := s.Try("PING"); return err })
+	}
+}
+
+func forEachRefusal(t *testing.T, f func(t *testing.T, s *testserver.Redis, code string)) {
+	t.Parallel()
+	for _, code := range []string{"BUSY", "MISCONF", "MASTERDOWN"} {
+		t.Run(code, func(t *testing.T) { f(t, testserver.StartRedis(t, testserver.RedisOptions{}), code) })
+	}
+}
+
+// pipeliningNode returns a node whose pooled connection sends UNSUBSCRIBE when it is returned. A
+// blocking command with a cancellable context has that effect.
+func pipeliningNode(t *testing.T, s *testserver.Redis) redis.Node {
+	c := connect(t, s.Addr)
+	if err := c.Do(t.Context(), c.B().Blpop().Key("jobs").Timeout(0.01).Build()).Error(); !rueidis.IsRedisNil(err) {
+		t.Fatal(err)
+	}
+	return adapter.NewNode(c)
+}
+
+func pin(t *testing.T, node redis.Node) redis.Conn {
+	conn, err := node.Pin(t.Context(), "k")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return conn
+}
+
+func wantWorkingPool(t *testing.T, node redis.Node) {
+	conn := pin(t, node)
+	defer conn.Close()
+	if _, err := conn.Eval(t.Context(), "return 1", nil); err != nil {
+		t.Errorf("after the repair: got %v, want a reply", err)
+	}
+}
+
+func TestARefusedPingFailsAnUnsubscribe(t *testing.T) {
+	forEachRefusal(t, func(t *testing.T, s *testserver.Redis, code string) {
+		var sub redis.Subscription
+		node := adapter.NewNode(connect(t, s.Addr))
+		polltest.RetryIfSlow(t, "Subscribe", time.Second, func() (err error) {
+			if sub, err = node.Subscribe(t.Context(), "", "pawl:wake:test"); err == nil {
+				_, err = sub.Receive(t.Context())
+			}
+			return err
+		})
+		defer sub.Close()
+		defer refusePing(t, s, code)()
+		if err := sub.Unsubscribe(t.Context(), "pawl:wake:test"); err != nil {
+			t.Fatal(err)
+		}
+		if m, err := sub.Receive(t.Context()); err == nil {
+			t.Errorf("got %+v, want that the subscription fails", m)
+		}
+	})
+}
+
+func TestAConnectionIsNotReturnedAfterARefusedScript(t *testing.T) {
+	forEachRefusal(t, func(t *testing.T, s *testserver.Redis, code string) {
+		node := pipeliningNode(t, s)
+		conn, repair := pin(t, node), refusePing(t, s, code)
+		if _, err := conn.Eval(t.Context(), "#!lua\nreturn redis.call('SET', KEYS[1], 1)", []string{"k"}); err == nil {
+			t.Errorf("got a reply, want %s", code)
+		}
+		conn.Close()
+		repair()
+		wantWorkingPool(t, node)
+	})
+}
+
+// With MISCONF, WAIT succeeds although PING would not.
+func TestAConnectionIsNotReturnedAfterAWaitOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	node := pipeliningNode(t, s)
+	conn, repair := pin(t, node), refusePing(t, s, "MISCONF")
+	if _, err := conn.Wait(t.Context(), 0, time.Second); err != nil {
+		t.Errorf("WAIT: got %v, want a reply", err)
+	}
+	conn.Close()
+	repair()
+	wantWorkingPool(t, node)
+}
+
+func TestALateConnectionIsNotReturnedToAFullDisk(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	var dialGate sync.RWMutex
+	node := adapter.NewNode(connect(t, s.Addr, func(o *rueidis.ClientOption) {
+		o.AlwaysPipelining = true
+		o.DialCtxFn = func(ctx context.Context, addr string, d *net.Dialer, _ *tls.Config) (net.Conn, error) {
+			dialGate.RLock()
+			defer dialGate.RUnlock()
+			return d.DialContext(ctx, "tcp", addr)
+		}
+	}))
+	repair := refusePing(t, s, "MISCONF")
+	dialGate.Lock()
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	if _, err := node.Pin(ctx, "k"); err == nil {
+		t.Error("got a connection before its dial")
+	}
+	dialGate.Unlock()
+	repair()
+	wantWorkingPool(t, node)
+}
