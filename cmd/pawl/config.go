@@ -19,6 +19,22 @@ type value struct {
 	from string   // as messages name it: --ttl, PAWL_TTL, or a file
 }
 
+// origin names the place where v, the value of s, was set: a flag, a variable, or a key in a file.
+func (v value) origin(s config.Setting) string {
+	if v.from == "--"+string(s) || v.from == s.Variable() {
+		return v.from
+	}
+	return s.Key() + " in " + v.from
+}
+
+const typedOnly = "pawl-typed-only" // a flag annotation
+
+// ignoreSetting keeps the environment and the configuration from setting flag, although it has a
+// setting's name.
+func ignoreSetting(flag *pflag.Flag) { flag.Annotations = map[string][]string{typedOnly: {"true"}} }
+
+func ignoresSetting(flag *pflag.Flag) bool { return flag != nil && flag.Annotations[typedOnly] != nil }
+
 // settle sets the flags of cmd that were not typed, from the environment or the
 // configuration. If such a value can't be used, that is a failure.
 func (p *program) settle(cmd *cobra.Command) error {
@@ -39,12 +55,12 @@ func (p *program) settleQuietly(cmd *cobra.Command) error {
 	}
 	p.values, p.configWarnings, p.profileURLs = map[config.Setting]value{}, conf.Warnings, conf.ProfileURL
 	for _, s := range config.Settings() {
+		flag := cmd.Flags().Lookup(string(s))
 		v, ok := p.lookup(s, cmd.Flags(), conf)
-		if !ok {
+		if !ok || ignoresSetting(flag) {
 			continue
 		}
 		p.values[s] = v
-		flag := cmd.Flags().Lookup(string(s))
 		if flag == nil || flag.Changed || s == "wait" && cmd.Flags().Changed("no-wait") {
 			continue
 		}
@@ -53,7 +69,7 @@ func (p *program) settleQuietly(cmd *cobra.Command) error {
 			continue
 		}
 		if err := flag.Value.Set(v.text[0]); err != nil {
-			return fail(exitConfig, "%s %s: %v", v.from, plain.Quote(v.text[0]), err)
+			return fail(exitConfig, "%s: %v", v.origin(s), err)
 		}
 		flag.Changed = true
 	}

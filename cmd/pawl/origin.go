@@ -21,12 +21,8 @@ func (p *program) withOrigins(f *failure) string {
 		if typed := v.from == "--"+string(s); !set || typed || !p.concerns(f, s) {
 			continue
 		}
-		switch {
-		case strings.HasPrefix(f.text, v.from):
-		case v.from == s.Variable():
-			text += fmt.Sprintf(" --%s comes from %s.", s, v.from)
-		default:
-			text += fmt.Sprintf(" --%s comes from %s in %s.", s, strings.ReplaceAll(string(s), "-", "_"), v.from)
+		if origin := v.origin(s); !strings.HasPrefix(f.text, origin) {
+			text += fmt.Sprintf(" --%s comes from %s.", s, origin)
 		}
 	}
 	if f.code == exitDenied && p.passwordOrigin != "" {

@@ -23,6 +23,7 @@ func TestAnErrorNamesTheOriginOfItsSetting(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.toml")
 	check := func(s config.Setting, value, origin string) {
 		t.Helper()
+		want := origin
 		cmd := exec.Command("pawl", "run", "k", "true")
 		cmd.Env = append(os.Environ(), "PAWL_URL="+open)
 		switch s {
@@ -34,15 +35,21 @@ func TestAnErrorNamesTheOriginOfItsSetting(t *testing.T) {
 			cmd.Args = []string{"pawl", "serve", "--private"}
 		}
 		if origin == file {
-			if err := os.WriteFile(file, fmt.Appendf(nil, "%s = %q", strings.ReplaceAll(string(s), "-", "_"), value), 0o600); err != nil {
+			if err := os.WriteFile(file, fmt.Appendf(nil, "[profile.prod]\n%s = %q", s.Key(), value), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			cmd.Env = append(cmd.Env, "PAWL_CONFIG="+file)
+			cmd.Env = append(cmd.Env, "PAWL_CONFIG="+file, "PAWL_PROFILE=prod")
+			want = s.Key() + " in " + file + " [profile.prod]"
 		} else {
 			cmd.Env = append(cmd.Env, origin+"="+value)
 		}
-		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), origin) {
-			t.Errorf("%s = %q: got %v and %q, want an error that names %s", s, value, err, out, origin)
+		out, err := cmd.CombinedOutput()
+		if err == nil || strings.Count(string(out), want) != 1 {
+			t.Errorf("%s = %q: got %v and %q, want an error that names %s once", s, value, err, out, want)
+		}
+		maybeSecret := s == "url" || s == "password-command"
+		if value == "no-such-value" && !maybeSecret && strings.Count(string(out), value) != 1 {
+			t.Errorf("%s = %q: got %q, want the value once", s, value, out)
 		}
 	}
 	for _, s := range config.Settings() {

@@ -1,7 +1,7 @@
 package main
 
 import (
-	"errors"
+	"fmt"
 	"strconv"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/input"
@@ -17,7 +17,7 @@ func (f *attemptsFlag) String() string { return strconv.Itoa(int(*f)) }
 func (f *attemptsFlag) Set(s string) error {
 	n, err := strconv.Atoi(input.Trim(s))
 	if err != nil || n < 0 {
-		return errors.New("not a number of concurrent attempts: use a positive integer, or 0 for the store's default")
+		return fmt.Errorf("%q is not a number of concurrent attempts: use a positive integer, or 0 for the store's default", s)
 	}
 	*f = attemptsFlag(n)
 	return nil

@@ -121,9 +121,9 @@ func (p *program) beginOpen(how func(*storeurl.URL) (driver.Backend, error)) (*s
 
 // target returns what is to be opened, with its password.
 func (p *program) target() (*storeurl.URL, error) {
-	raws, from := p.urls, p.values["url"].from
-	if from == "" {
-		from = "the URL in the handle"
+	raws, from := p.urls, "the URL in the handle"
+	if v, set := p.values["url"]; set {
+		from = v.origin("url")
 	}
 	target, err := p.parseStore(raws, from)
 	if err != nil {

@@ -26,7 +26,7 @@ func (c *Config) warnOfEscapes(s Setting) {
 	v := c.Values[s]
 	for _, text := range v.Text {
 		if strings.ContainsFunc(strings.TrimSpace(text), unicode.IsControl) {
-			c.Warnings = append(c.Warnings, s.key()+" in "+v.From+" has a control character"+useSingleQuotes)
+			c.Warnings = append(c.Warnings, s.Key()+" in "+v.From+" has a control character"+useSingleQuotes)
 			return
 		}
 	}
