@@ -31,7 +31,8 @@ func (p *program) forceReleaseCommand() *cobra.Command {
 		Example: `  pawl show deploy
   pawl force-release deploy --id 1f0c3a5e.1 --reason "host is gone, OPS-7"`,
 		Long: `Forcibly release a lock. This does not stop the holder, which only detects the loss at its next renewal. Until
-then two processes may work concurrently, and only writes that check the fencing token are safe.
+then two processes may work concurrently, and only writes that check the fencing token are safe. If the holder is
+alive, use pawl request-release instead, which asks it to release the lock.
 
 HOLDER is the ID that pawl show prints. If the holder has changed since, pawl does nothing and exits with 75.
 On a terminal, pawl asks you to confirm by typing the lock name. Otherwise, pass --yes.

@@ -180,7 +180,7 @@ Help topics:
 		commands []*cobra.Command
 	}{
 		{"Basic commands", []*cobra.Command{p.runCommand(), p.lsCommand(), p.doctorCommand()}},
-		{"More lock commands", []*cobra.Command{p.showCommand(), p.watchCommand(), p.onceCommand(), p.forceReleaseCommand(), p.serveCommand()}},
+		{"More lock commands", []*cobra.Command{p.showCommand(), p.watchCommand(), p.onceCommand(), p.requestReleaseCommand(), p.forceReleaseCommand(), p.serveCommand()}},
 		{"Scripting", []*cobra.Command{p.acquireCommand(), p.checkCommand(), p.renewCommand(), p.releaseCommand(), p.fenceCommand(), p.sqlCommand()}},
 		{"Testing a store", []*cobra.Command{p.verifyCommand(), p.labCommand()}},
 		{"CLI setup", []*cobra.Command{p.configCommand(), p.completionCommand(), p.manCommand(), p.versionCommand()}},

@@ -55,22 +55,37 @@ func main() {
 
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
-	err = election.Run(ctx, func(_ context.Context, lease *pawl.Lease) error {
-		// After a loss another replica leads, so there is no time to stop gracefully.
-		held := lease.Context(context.Background())
-		disarm := context.AfterFunc(held, func() { log.Fatal("leadership lost: ", context.Cause(held)) })
-		defer disarm()
-		working.Store(lease)
-		defer working.Store(nil)
-		return work(ctx, lease.Token())
-	})
-	failed := err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, context.Cause(ctx))
-	if failed || ctx.Err() == nil {
-		log.Fatal("the election stopped: ", err)
+	for ctx.Err() == nil { // a leader that has stepped down stays a candidate
+		term, stepDown := context.WithCancel(ctx)
+		err := election.Run(term, func(_ context.Context, lease *pawl.Lease) error {
+			// After a loss another replica leads, so there is no time to stop gracefully.
+			held := lease.Context(context.Background())
+			disarm := context.AfterFunc(held, func() { log.Fatal("leadership lost: ", context.Cause(held)) })
+			defer disarm()
+			go stepDownOnRequest(term, lease, stepDown)
+			working.Store(lease)
+			defer working.Store(nil)
+			return work(term, lease.Token())
+		})
+		failed := err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, context.Cause(term))
+		if failed || term.Err() == nil {
+			log.Fatal("the election stopped: ", err)
+		}
 	}
 }
 
-// work may take its time after ctx has ended. Send the token with each write.
+// stepDownOnRequest calls stepDown if somebody asks for the lease, as pawl request-release does.
+func stepDownOnRequest(ctx context.Context, lease *pawl.Lease, stepDown context.CancelFunc) {
+	select {
+	case <-lease.Revoked():
+		log.Println("stepping down on request")
+		stepDown()
+	case <-ctx.Done():
+	}
+}
+
+// work is called for each term as the leader. It may take its time after ctx is cancelled. Send the
+// token with each write.
 func work(ctx context.Context, token pawl.Token) error {
 	log.Println("leading with token", token)
 	<-ctx.Done()

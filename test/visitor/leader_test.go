@@ -76,6 +76,17 @@ func followLeaderRecipe(t *testing.T, program string) {
 	if out := k.Kubectl("", "-n", ns, "get", "lease", "worker"); !strings.Contains(out, "worker-old") {
 		t.Errorf("kubectl shows %q, want the pod that leads", out)
 	}
+	for _, successor := range []*replica{next, old} { // old can lead again only if it has stayed a candidate
+		polltest.UntilNil(t, "a release request", func() error {
+			ask := exec.Command(program)
+			ask.Env = []string{"PAGE=askrelease", "PAWL_URL=kubernetes://" + ns, "KUBECONFIG=" + kubeconfig, "HOME=" + t.TempDir()}
+			if out, err := ask.CombinedOutput(); err != nil {
+				return fmt.Errorf("%w: %s", err, out)
+			}
+			return nil
+		})
+		successor.await(t, "/leader", http.StatusOK)
+	}
 	if err := old.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}

@@ -67,7 +67,7 @@ func TestTheProgramsOfTheStorePagesRun(t *testing.T) {
 	}
 	// records.md has the limits that several stores share, and no program.
 	pages = slices.DeleteFunc(pages, func(page string) bool { return pageName(page) == "records" })
-	program := buildPages(t, append(pages, "../../docs/stores/README.md", "../../examples/move", "../../examples/leader"))
+	program := buildPages(t, append(pages, "../../docs/stores/README.md", "../../examples/move", "../../examples/leader", "testdata/askrelease"))
 	t.Run("leader", func(t *testing.T) { followLeaderRecipe(t, program) })
 	for _, page := range pages {
 		t.Run(pageName(page), func(t *testing.T) {

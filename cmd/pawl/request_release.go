@@ -1,0 +1,248 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/view"
+	"github.com/pawlock/pawl/cmd/pawl/internal/who"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/ctxvalue"
+)
+
+func (p *program) requestReleaseCommand() *cobra.Command {
+	r := releaseRequest{program: p}
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "request-release LOCK",
+		Short: "Ask a lock's holders to release it",
+		Example: `  pawl request-release worker --reason "rebooting web-1, OPS-7"
+  pawl request-release worker --wait 5m && echo "the old holder has gone"`,
+		Long: `Ask the current holders of a lock to release it. The holders decide, so a request never ends a hold, and never
+lets two processes overlap. A free lock is a success.
+
+A holder sees the request at its next renewal. pawl run prints it, and with --on-request signal:TERM also sends
+that signal to its command. A program must watch its lease for requests. A holder from pawl acquire ignores them.
+
+With --wait, pawl exits with 0 when the holders that it asked have gone, even if a successor holds the lock, and
+otherwise with 75. The request stays in effect. PAWL_WAIT and the configured wait do not apply.
+
+pawl exits with 75 if the lock is only kept for the period of a job that has ended, and with 78 if the holder is
+not a pawl client. A store keeps 16 requests per lock, so pawl asks 16 holders at a time: for more, use --wait.`,
+		Args:              usageArgs(cobra.ExactArgs(1)),
+		ValidArgsFunction: p.completeLock,
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			r.key, r.waits = args[0], cmd.Flags().Changed("wait")
+			if err := driver.ValidateKey(r.key); err != nil {
+				return usage("%v", err)
+			}
+			if err := driver.ValidateLabel(r.why); err != nil {
+				return usage("--reason: %v", err)
+			}
+			if r.store, err = p.readStore(); err != nil {
+				return err
+			}
+			defer r.store.Close()
+			err = r.run()
+			if asJSON && (err == nil || len(r.asked) > 0) {
+				return cmp.Or(err, p.printJSON(r.result()))
+			}
+			return err
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&r.why, "reason", "", "`text` shown to the holders")
+	flags.VarP(durationFlag{value: &r.wait, forever: true}, "wait", "w", "wait this long for the holders to release the lock")
+	flags.BoolVar(&asJSON, "json", false, "print the holders that were asked as JSON")
+	ignoreSetting(flags.Lookup("wait")) // the setting limits the wait for a lock
+	return cmd
+}
+
+// A releaseRequest is one run of request-release.
+//
+// It sends the notices of [pawl.Client.AskRelease] itself, to holders that it has read once. AskRelease
+// does not say whom it has asked, and a retry of it could ask the successor too.
+type releaseRequest struct {
+	*program
+	store    *store
+	key, why string
+	waits    bool
+	wait     time.Duration
+
+	asked     []pawl.Holder
+	remaining []pawl.Holder // the original holders that have not been seen to go
+}
+
+func (r *releaseRequest) run() error {
+	began := time.Now()
+	holders, err := r.readHolders()
+	if err != nil {
+		return r.unseen(r.store, err)
+	}
+	if len(holders) == 0 {
+		r.reportFree()
+		return nil
+	}
+	r.remaining = slices.DeleteFunc(slices.Clone(holders), func(h pawl.Holder) bool { return h.Done || h.Foreign })
+	if len(r.remaining) == 0 {
+		return r.nobodyHears(holders[0])
+	}
+	// A further notice would push the oldest out of the store, perhaps before its holder has seen it.
+	for group := range slices.Chunk(slices.Clone(r.remaining), driver.MaxNotices) {
+		for _, h := range group {
+			if err := r.ask(h); err != nil {
+				return err
+			}
+		}
+		if !r.waits {
+			return r.checkAllAsked()
+		}
+		if err := r.awaitRelease(began); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readHolders returns the key's current holders, without its waiters.
+func (r *releaseRequest) readHolders() ([]pawl.Holder, error) {
+	state, err := persist(func(ctx context.Context) (pawl.State, error) {
+		return r.store.Inspect(ctxvalue.RequireCurrent(ctx), r.key, wholeLine)
+	})
+	return slices.DeleteFunc(state.Holders, func(h pawl.Holder) bool { return !h.Held }), err
+}
+
+func (r *releaseRequest) reportFree() {
+	r.note("%s has no holder, so nobody was asked", plain.Quote(r.key))
+	r.noteStoredName(r.store, r.key)
+	if blocked := r.store.blocker(r.key); blocked != "" {
+		r.note("%s", view.Blocked(r.key, blocked))
+	}
+}
+
+// nobodyHears explains why h, which is foreign or done, can't get a request.
+func (r *releaseRequest) nobodyHears(h pawl.Holder) *failure {
+	force := r.suggest("force-release", r.key, "--id", view.TypedID(h))
+	if h.Foreign {
+		return fail(exitConfig, "nobody was asked: %s is held by %s, which does not read pawl's requests; stop that program, and if the lock remains, type %s",
+			plain.Quote(r.key), view.Process(h), force)
+	}
+	return fail(exitBusy, "nobody was asked: the job of %s has ended, so no process can hear a request, and the store keeps %s for another %s; to let the job run again sooner, type %s",
+		view.Process(h), plain.Quote(r.key), plain.Duration(h.Left), force)
+}
+
+func (r *releaseRequest) ask(h pawl.Holder) error {
+	n := driver.Notice{By: who.Self("", "").String(), Why: r.why}
+	_, err := persist(func(ctx context.Context) (struct{}, error) { return struct{}{}, r.store.Revoke(ctx, r.key, h.ID, n) })
+	switch {
+	case err == nil:
+		r.asked = append(r.asked, h)
+		r.note("asked %s (id %s) to release %s; it sees the request at its next renewal, and decides whether to release",
+			view.Process(h), view.TypedID(h), plain.Quote(r.key))
+	case errors.Is(err, pawl.ErrLost):
+		r.noteGone(h)
+	default:
+		err = r.store.explain(err)
+		return fail(classify(err), "cannot ask %s to release %s: %s; check %s before you try again",
+			view.Process(h), plain.Quote(r.key), plain.Text(fault.Reason(err)), r.suggest("show", r.key))
+	}
+	return nil
+}
+
+// checkAllAsked fails if the key has more holders than one group.
+func (r *releaseRequest) checkAllAsked() error {
+	unasked := len(r.remaining) - len(r.asked)
+	if unasked == 0 {
+		return nil
+	}
+	return fail(exitBusy, "%d of the holders of %s got no request, because the store keeps only %d; to ask them all in turn, type %s",
+		unasked, plain.Quote(r.key), driver.MaxNotices, r.suggest("request-release", r.key, "--wait", "5m"))
+}
+
+// awaitRelease polls until all holders that were asked have gone. It outlasts a store outage, because
+// a holder may release during one.
+func (r *releaseRequest) awaitRelease(began time.Time) error {
+	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+		holders, err := r.readHolders()
+		if err == nil {
+			r.noteDepartures(holders)
+		}
+		staying := slices.IndexFunc(r.remaining, func(h pawl.Holder) bool { return indexOfHolder(r.asked, h) >= 0 })
+		left := r.wait - time.Since(began)
+		switch {
+		case staying < 0:
+			return nil
+		case err != nil && (left <= 0 || classify(err) != exitUnreachable):
+			return r.unseen(r.store, err)
+		case left <= 0:
+			return r.stillHeld(r.remaining[staying])
+		}
+		time.Sleep(min(pause, left))
+	}
+}
+
+// noteDepartures drops the remaining holders that no longer work under the key.
+func (r *releaseRequest) noteDepartures(current []pawl.Holder) {
+	for _, h := range slices.Clone(r.remaining) {
+		switch i := indexOfHolder(current, h); {
+		case i < 0:
+			r.noteGone(h)
+		case current[i].Done:
+			r.drop(h)
+			r.note("the job of %s has ended, but the store keeps %s for another %s", view.Process(h), plain.Quote(r.key), plain.Duration(current[i].Left))
+		}
+	}
+}
+
+func (r *releaseRequest) noteGone(h pawl.Holder) {
+	if r.drop(h) {
+		r.note("%s no longer holds %s", view.Process(h), plain.Quote(r.key))
+	}
+}
+
+// drop removes h from the remaining holders, and reports whether it was among them.
+func (r *releaseRequest) drop(h pawl.Holder) bool {
+	i := indexOfHolder(r.remaining, h)
+	if i >= 0 {
+		r.remaining = slices.Delete(r.remaining, i, i+1)
+	}
+	return i >= 0
+}
+
+func (r *releaseRequest) stillHeld(h pawl.Holder) *failure {
+	return fail(exitBusy, "%s still holds %s after --wait %s: it has not renewed yet, is still finishing, or ignores requests; wait longer, or stop that process, and if the lock remains, type %s",
+		view.Process(h), plain.Quote(r.key), plain.Duration(r.wait), r.suggest("force-release", r.key, "--id", view.TypedID(h)))
+}
+
+func indexOfHolder(holders []pawl.Holder, h pawl.Holder) int {
+	return slices.IndexFunc(holders, func(other pawl.Holder) bool { return other.ID == h.ID })
+}
+
+// requested is what request-release --json prints.
+type requested struct {
+	Lock      string            `json:"lock"`
+	Asked     []view.HolderJSON `json:"asked"`
+	Remaining []view.HolderJSON `json:"remaining"` // the original holders that pawl has not seen go
+	By        string            `json:"by"`
+	Why       string            `json:"why"`
+}
+
+func (r *releaseRequest) result() requested {
+	toJSON := func(holders []pawl.Holder) []view.HolderJSON {
+		all := []view.HolderJSON{}
+		for _, h := range holders {
+			h.Key = r.key
+			all = append(all, view.HolderToJSON(h))
+		}
+		return all
+	}
+	return requested{Lock: r.key, Asked: toJSON(r.asked), Remaining: toJSON(r.remaining), By: who.Self("", "").Holder(), Why: r.why}
+}
