@@ -1,8 +1,14 @@
-"""The warning of a waiter. test/clients has the same with a Redis that is down or frozen."""
+"""The warning of a waiter, and failed calls. test/clients has the warning with a Redis that is down."""
 
-from stage import GRANT, Stage
+import asyncio
+import contextvars
+import gc
+import threading
+import weakref
 
-from pawlock import Client, UnavailableError
+from stage import GRANT, HUNG, Stage, eventually
+
+from pawlock import Client, Observer, UnavailableError
 from pawlock._transport._private import _store_name
 
 DOWN = 503, {"error": "the store is down"}
@@ -87,3 +93,49 @@ class Outage(Stage):
             "host=db password=sec://ret": "the store",
         }.items():
             self.assertEqual(_store_name(url), want)
+
+
+class Request:
+    pass
+
+
+class FailedCalls(Stage):
+    async def test_neither_the_next_waiter_nor_the_withdrawal_keeps_a_failed_call(self):
+        queued, finished = threading.Event(), threading.Event()
+        self.addCleanup(finished.set)
+        current, alive, dials = contextvars.ContextVar("request"), weakref.WeakSet(), []
+
+        def refuse(_, host, *rest):
+            """The first call fails after two requests. Its withdrawal and the second call hang."""
+            if host == "localhost":  # Withdrawals of earlier tests go to 127.0.0.1.
+                dials.append(host)
+                if len(dials) > 1:
+                    (queued if len(dials) == 2 else finished).wait(2 * HUNG)
+                self.now += 3
+            raise ConnectionRefusedError
+
+        async def handle():
+            alive.add(request := Request())
+            current.set(request)
+            try:
+                await client.mutex("k").acquire_async()
+            except UnavailableError:
+                return
+
+        def only_the_waiter_is_left():
+            gc.collect()
+            return len(alive) == 1
+
+        self.patch("pawlock._transport._shared.dial_host", refuse)
+        client = Client(self.url.replace("127.0.0.1", "localhost"), observer=Observer())
+        self.addCleanup(client.close)
+        first = asyncio.create_task(handle())
+        await asyncio.to_thread(eventually, lambda: len(dials) == 2)
+        second = asyncio.create_task(handle())
+        await asyncio.sleep(0)
+        queued.set()
+        await first
+        del first
+        await asyncio.to_thread(eventually, only_the_waiter_is_left)
+        finished.set()
+        await second
