@@ -51,7 +51,8 @@ func TestPythonTransactionsOnTheOldestLibraries(t *testing.T) {
 
 func testPythonTransactions(t *testing.T, which string, databases []string) {
 	cmd := python(t, which, append([]string{"transactions.py"}, databases...)...)
-	cmd.Env = append(cmd.Env, "DJANGO_MIGRATION="+blocks(t, "guides/django.md", "python", "# shop/migrations")[0])
+	cmd.Env = append(cmd.Env, "DJANGO_MIGRATION="+blocks(t, "guides/django.md", "python", "# shop/migrations")[0],
+		"DJANGO_VIEW="+change(t, blocks(t, "guides/django.md", "python", "# shop/views.py")[0], "from .models import Counter", "", "max_hold=20", "max_hold=600"))
 	output(t, cmd)
 }
 
@@ -151,5 +152,17 @@ func TestThePrintedTimeoutsKeepStricterOnes(t *testing.T) {
 		if err := tx.QueryRow("SHOW " + name).Scan(&got); got != want {
 			t.Errorf("%s: got %q and %v, want %s", name, got, err, want)
 		}
+	}
+}
+
+// node-postgres reports the failure of an idle connection to the pool, and that of a busy one to the connection.
+func TestTheKyselySampleSurvivesABrokenIdleConnection(t *testing.T) {
+	t.Parallel()
+	r := startSampleRun(t, nodeTransactions()[1], onPostgres)
+	first := r.ask("printed")
+	r.proxy.Cut()
+	r.caller.await("Error: ")
+	if second := r.ask("printed"); first != "success" || second != "success" {
+		t.Errorf("got %s and %s, want success before and after", first, second)
 	}
 }

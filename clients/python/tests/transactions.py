@@ -1,7 +1,7 @@
 """Lock.transaction with users' mistakes and set-ups. test/clients adds faults, through sample_caller.py.
 
 transactions.py POSTGRES MYSQL SQLITE [TEST...], with three empty databases, and with the Django guide's
-migration in DJANGO_MIGRATION.
+migration in DJANGO_MIGRATION, and its view in DJANGO_VIEW.
 """
 
 import asyncio
@@ -69,6 +69,18 @@ def setUpModule():
 def execute(dialect, sql):
     with ENGINES[dialect].begin() as connection:
         return connection.exec_driver_sql(sql).rowcount
+
+
+def audit(session):
+    if not session.in_nested_transaction():
+        with session.begin_nested():
+            session.execute(text("SELECT 1"))
+
+
+def catch_an_error(session):
+    if not session.in_nested_transaction():
+        with suppress(sqlalchemy.exc.IntegrityError):
+            session.execute(text(INSERT))
 
 
 class Checks(unittest.TestCase):
@@ -145,19 +157,36 @@ class SQLAlchemy(Checks):
                     self.assertEqual(self.outcome(sessionmaker(engine), then, dialect), want)
 
     def test_a_hook_that_catches_an_error(self):
-        def careless(session):
-            with suppress(sqlalchemy.exc.IntegrityError):
-                session.execute(text(INSERT))
-
-        listen(sessions := sessionmaker(ENGINES["postgres"]), "before_commit", careless)
+        listen(sessions := sessionmaker(ENGINES["postgres"]), "before_commit", catch_an_error)
         self.assertEqual(self.outcome(sessions), (InternalError, 0))
 
-    def test_a_hook_may_use_a_savepoint_and_the_session_may_be_reused(self):
-        def audit(session):
-            if not session.in_nested_transaction():
-                with session.begin_nested():
-                    session.execute(text("SELECT 1"))
+    def test_a_hook_that_uses_a_savepoint_and_then_catches_an_error(self):
+        listen(sessions := sessionmaker(ENGINES["postgres"]), "before_commit", audit)
+        listen(sessions, "before_commit", catch_an_error)
+        self.assertEqual(self.outcome(sessions), (InternalError, 0))
 
+    def test_a_hook_that_catches_an_error_in_a_second_flush(self):
+        def add_a_row(session, _):
+            if session.get(Account, 2) is None:
+                session.add(Account(id=2))
+            else:
+                catch_an_error(session)
+
+        listen(sessions := sessionmaker(ENGINES["postgres"]), "after_flush_postexec", add_a_row)
+        self.assertEqual(self.outcome(sessions), (InternalError, 0))
+
+    def test_a_reused_session_has_no_hook_of_ours(self):
+        sessions = sessionmaker(ENGINES["postgres"], binds={Account: ENGINES["sqlite"]})
+        listen(sessions, "before_commit", audit)
+        for end in (lambda _: None, lambda _: 1 / 0, lambda session: session.get(Account, 1)):
+            with suppress(ZeroDivisionError, RuntimeError), self.lock.transaction(sessions) as session:
+                end(session)
+            self.assertEqual([*session.dispatch.before_commit, *session.dispatch.after_begin], [audit])
+            with session.begin():
+                self.insert(session)
+            self.assertEqual(self.committed("sqlite"), 1)
+
+    def test_a_hook_may_use_a_savepoint_and_the_session_may_be_reused(self):
         for dialect, engine in ENGINES.items():
             listen(sessions := sessionmaker(engine), "before_commit", audit)
             with self.lock.transaction(sessions) as session:
@@ -285,6 +314,30 @@ class Django(Checks):
         Test.doClassCleanups()
         self.assertEqual((result.testsRun, result.errors, result.failures, self.committed()), (1, [], [], 0))
 
+    def test_the_view_of_the_guide_reads_from_the_primary(self):
+        class Counter(django.db.models.Model):
+            value = django.db.models.IntegerField(default=0)
+
+            class Meta:
+                app_label = "shop"
+
+        with django.db.connection.schema_editor() as editor:
+            editor.create_model(Counter)
+        router = mock.Mock(spec=["db_for_read"], **{"db_for_read.return_value": "absent replica"})
+        view = os.environ["DJANGO_VIEW"]
+        # Django sends get_or_create to the primary anyway, but a reader's copy may use get.
+        for want, code in enumerate([view, view.replace("get_or_create(pk=pk)", "get(pk=pk), False")], 1):
+            with mock.patch("pawlock.Client", return_value=self.client):
+                exec(code, names := {"Counter": Counter})  # noqa: S102 - it is the manual's
+            with django.test.override_settings(DATABASE_ROUTERS=[router]):
+                self.assertEqual(names["increment"](None, 1).content, b'{"value": %d}' % want)
+
+    def test_a_database_that_is_down_uses_up_no_period(self):
+        once, down = self.client.once("job", every=3600), django.db.OperationalError
+        with mock.patch.object(connections["postgres"], "ensure_connection", side_effect=down):
+            self.assertEqual(self.outcome(connections["postgres"], lock=once), (down, 0))
+        self.assertEqual(self.outcome(connections["postgres"], lock=once), (None, 1))
+
     def test_the_migration_of_the_guide(self):
         for dialect in URLS:
             execute(dialect, "DROP TABLE pawl_fence")
@@ -322,6 +375,32 @@ class Tasks(Checks, unittest.IsolatedAsyncioTestCase):
                 session.add(Account(id=1))
                 listen(session.sync_session, "before_commit", self.lose)
             self.assertEqual(self.committed(dialect), 1)
+
+    async def test_a_hook_that_uses_a_savepoint_and_then_catches_an_error(self):
+        engine = create_async_engine(ENGINES["postgres"].url.set(drivername="postgresql+asyncpg"))
+        self.addAsyncCleanup(engine.dispose)
+        with self.assertRaisesRegex(sqlalchemy.exc.DBAPIError, "transaction is aborted"):
+            async with self.lock.transaction(sessionmaker(engine, class_=AsyncSession)) as session:
+                session.add(Account(id=1))
+                listen(session.sync_session, "before_commit", audit)
+                listen(session.sync_session, "before_commit", catch_an_error)
+        async with session.begin():
+            session.add(Account(id=1))
+        self.assertEqual(self.committed(), 1)
+
+    async def test_only_a_block_that_has_started_counts_as_a_run(self):
+        both = self.client.multi(self.lock, self.client.once("job", every=3600))
+        down = await asyncpg.create_pool(POSTGRES + "_absent", min_size=0)
+        with self.assertRaises(asyncpg.InvalidCatalogNameError):
+            async with both.transaction(down):
+                pass
+        async with asyncpg.create_pool(POSTGRES, min_size=1) as pool:
+            with self.assertRaises(ZeroDivisionError):
+                async with both.transaction(pool):
+                    raise ZeroDivisionError
+            with self.assertRaises(LockHeldError):
+                async with both.transaction(pool):
+                    pass
 
     async def test_a_rollback_in_the_block_is_an_error(self):
         async with asyncpg.create_pool(POSTGRES, min_size=1) as pool:

@@ -13,6 +13,7 @@ from contextlib import (
     asynccontextmanager,
     contextmanager,
 )
+from functools import partial
 from typing import Any, NamedTuple, NoReturn
 
 from . import _asyncpg, _cursors
@@ -20,12 +21,16 @@ from . import _asyncpg, _cursors
 # The keys are the names that SQLAlchemy and Django use.
 DIALECTS = {"postgresql": "postgres", "mysql": "mysql", "mariadb": "mysql", "sqlite": "sqlite"}
 
+# It takes a session, the name of a SQLAlchemy event, and a hook.
+Listen = Callable[[Any, str, Callable[..., None]], None]
+
 
 class Begun(NamedTuple):
     target: Any  # what the caller's block gets
     cursor: Any  # what Lease.fence would take
     dialect: str
     in_test: bool = False  # whether this is only a savepoint in a transaction that a test rolls back
+    listen: Listen | None = None  # adds a hook until the transaction has ended, if target is a session
 
 
 # Each takes the database, and the words that begin its error messages.
@@ -61,15 +66,15 @@ def _makes_sessions(db: Any, enter: str) -> bool:
 
 @contextmanager
 def _sqlalchemy(db: Any, what: str) -> Iterator[Begun]:
-    with db.begin() as target:
-        yield _begun_in_sqlalchemy(target, what)
+    with ExitStack() as until_ended, db.begin() as target:
+        yield _begun_in_sqlalchemy(target, what, until_ended)
 
 
 @asynccontextmanager
 async def _async_sqlalchemy(db: Any, what: str) -> AsyncIterator[Begun]:
     with ExitStack() as until_ended:
         async with db.begin() as target:
-            begun = _begun_in_sqlalchemy(target, what)
+            begun = _begun_in_sqlalchemy(target, what, until_ended)
             connection = await target.connection() if _cursors.is_session(target) else target
             if connection.dialect.driver == "asyncpg":
                 pooled = await connection.get_raw_connection()
@@ -77,8 +82,8 @@ async def _async_sqlalchemy(db: Any, what: str) -> AsyncIterator[Begun]:
             yield begun
 
 
-def _begun_in_sqlalchemy(target: Any, what: str) -> Begun:
-    bind, joins = target, False
+def _begun_in_sqlalchemy(target: Any, what: str, until_ended: ExitStack) -> Begun:
+    bind, joins, listen = target, False, None
     if _cursors.is_session(target):
         session = getattr(target, "sync_session", target)
         bind = session.get_bind()
@@ -88,11 +93,12 @@ def _begun_in_sqlalchemy(target: Any, what: str) -> Begun:
                 f"{what}: the session would join its connection's transaction, and not commit. Bind it to "
                 'an engine. In a test that rolls back, set join_transaction_mode="create_savepoint"'
             )
-        _allow_one_engine(session, bind.engine, what)
-    return Begun(target, target, _dialect(bind.dialect.name, what), joins)
+        listen = partial(_listen, until_ended)
+        _allow_one_engine(session, bind.engine, what, listen)
+    return Begun(target, target, _dialect(bind.dialect.name, what), joins, listen)
 
 
-def _allow_one_engine(session: Any, fenced: Any, what: str) -> None:
+def _allow_one_engine(session: Any, fenced: Any, what: str, listen: Listen) -> None:
     """A second engine may commit after the fenced one, and then overwrite the next holder's change."""
 
     def reject(_session: Any) -> NoReturn:
@@ -110,8 +116,16 @@ def _allow_one_engine(session: Any, fenced: Any, what: str) -> None:
     listen(session, "after_begin", check)
 
 
-def listen(session: Any, event: str, hook: Callable[..., None]) -> None:
-    sys.modules["sqlalchemy.event"].listen(session, event, hook)
+def _listen(until_ended: ExitStack, session: Any, event: str, hook: Callable[..., None]) -> None:
+    """Add a hook, and remove it after the transaction, because the caller may reuse the session."""
+    events = sys.modules["sqlalchemy.event"]
+
+    def remove() -> None:
+        if events.contains(session, event, hook):  # A hook that was added twice is registered once.
+            events.remove(session, event, hook)
+
+    events.listen(session, event, hook)
+    until_ended.callback(remove)
 
 
 @contextmanager

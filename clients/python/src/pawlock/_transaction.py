@@ -28,6 +28,7 @@ FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout',
 WHERE (CASE WHEN setting ~ '[a-z]' THEN setting ELSE setting || 'ms' END)::interval
     NOT BETWEEN '1ms' AND '{0}ms'"""
 MAX_TIMEOUT_MS = 2**31 - 1
+MAX_FLUSHES = 100  # as in SQLAlchemy's commit
 
 
 class Transaction:
@@ -74,9 +75,14 @@ class Transaction:
 
 @contextmanager
 def _run(lock: Any, begin: _databases.Begin, db: Any) -> Iterator[Any]:
-    with lock as held, _wrap_hook_errors(held), _unused(held) as unused, begin(db, _describe(held)) as begun:
+    with (
+        lock as held,
+        _wrap_hook_errors(held),
+        _allow_retry(held) as until_started,
+        begin(db, _describe(held)) as begun,
+    ):
         _Opening(begun, held).run(begun.cursor)
-        unused.pop_all()
+        until_started.pop_all()
         with as_current(*_leases_of(held)):
             yield begun.target
         _prepare_commit(begun.cursor, begun, held)
@@ -86,10 +92,10 @@ def _run(lock: Any, begin: _databases.Begin, db: Any) -> Iterator[Any]:
 @asynccontextmanager
 async def _run_async(lock: Any, begin: _databases.AsyncBegin, db: Any) -> AsyncIterator[Any]:
     async with lock as held:
-        with _wrap_hook_errors(held), _unused(held) as unused:
+        with _wrap_hook_errors(held), _allow_retry(held) as until_started:
             async with begin(db, _describe(held)) as begun:
                 await _Opening(begun, held).run_async(begun.cursor)
-                unused.pop_all()
+                until_started.pop_all()
                 with as_current(*_leases_of(held)):
                     yield begun.target
                 if _cursors.is_sqlalchemy(begun.cursor):
@@ -99,8 +105,8 @@ async def _run_async(lock: Any, begin: _databases.AsyncBegin, db: Any) -> AsyncI
                 held._begin_commit()
 
 
-def _unused(held: Held) -> ExitStack:
-    """Until pop_all, the block has not started, so a failure does not count as a run of a once job."""
+def _allow_retry(held: Held) -> ExitStack:
+    """Keep a failure from counting as a run of a once job, until the caller calls pop_all."""
     stack = ExitStack()
     stack.callback(held.allow_retry)
     return stack
@@ -112,7 +118,7 @@ def _prepare_commit(db: Any, begun: Begun, held: Held) -> None:
         raise _ended_early(held)
     has_hooks = False
     if _cursors.is_session(db):
-        db.flush()  # The commit would do so, but only after the last check of the lock.
+        _flush(db)  # The commit would do so, but only after the last check of the lock.
         has_hooks = bool(db.dispatch.before_commit)
     _Closing(begun, held, keep_marker=has_hooks).run(db)
     if has_hooks:  # They can catch a SQL error too. The hook that is added last runs last.
@@ -125,18 +131,25 @@ def _check_after_hooks(db: Any, begun: Begun, held: Held) -> None:
     before_commit fires for both. If a savepoint is left open, it fires twice inside that savepoint: first
     for the commit, and then for the savepoint.
     """
-    fenced, seen = db.get_transaction(), set()
+    seen_savepoints = set()
 
     def check_again(session: Any) -> None:
-        if session.get_transaction() is not fenced:  # The caller may reuse the session after the block.
-            return
         savepoint = session.get_nested_transaction()
-        if savepoint is None or savepoint in seen:
-            session.flush()
+        if savepoint is None or savepoint in seen_savepoints:
+            _flush(session)
             _Closing(begun, held).run(session)
-        seen.add(savepoint)
+        seen_savepoints.add(savepoint)
 
-    _databases.listen(db, "before_commit", check_again)
+    assert begun.listen
+    begun.listen(db, "before_commit", check_again)
+
+
+def _flush(session: Any) -> None:
+    """Flush until no write is pending, so that no flush hook runs after the check. A hook can add writes."""
+    for _ in range(MAX_FLUSHES):
+        session.flush()
+        if not (session.new or session.dirty or session.deleted):
+            return
 
 
 @contextmanager
