@@ -4,7 +4,7 @@ import asyncio
 import logging
 import os
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Annotated
 
 import pawlock
@@ -23,6 +23,7 @@ REDIS_URL = os.environ.get("REDIS_URL", "redis://localhost:6379")
 WAIT_SECONDS = float(os.environ.get("WAIT_SECONDS", "20"))
 TTL_SECONDS = float(os.environ.get("TTL_SECONDS", "30"))
 REPORT_SECONDS = int(os.environ.get("REPORT_SECONDS", "10"))
+REPORT_MAX_HOLD_SECONDS = 60  # Otherwise one hung report would block all later ones.
 
 # One client per process. It is never closed, because your tests may run lifespan repeatedly.
 locks = pawlock.Client(REDIS_URL, observer=PrometheusObserver())
@@ -30,6 +31,7 @@ locks = pawlock.Client(REDIS_URL, observer=PrometheusObserver())
 engine = create_async_engine(
     make_url(os.environ["DATABASE_URL"]).set(drivername="postgresql+asyncpg"),
     isolation_level="READ COMMITTED",
+    pool_pre_ping=True,  # A transaction timeout can leave a closed connection in the pool.
 )
 sessions = async_sessionmaker(engine, expire_on_commit=False)
 reporting = asyncio.Lock()  # lets the shutdown wait for a report in progress
@@ -53,9 +55,13 @@ class Report(Base):
 
 async def write_report() -> None:
     # Every worker calls this. The period is shorter than the schedule's interval, or runs would be skipped.
-    once = locks.once("report", every=REPORT_SECONDS / 2)
-    with suppress(pawlock.LockHeldError):  # another worker was first
-        async with reporting, once, sessions.begin() as session:
+    once = locks.once("report", every=REPORT_SECONDS / 2, max_hold=REPORT_MAX_HOLD_SECONDS)
+    async with reporting:
+        try:
+            lease = await once.acquire_async()
+        except pawlock.LockHeldError:  # another worker was first
+            return
+        async with lease, sessions.begin() as session:
             session.add(Report(counters=await session.scalar(select(func.count(Counter.id)))))
 
 

@@ -39,6 +39,7 @@ func TestTheFastAPIExample(t *testing.T) {
 	t.Run("features", func(t *testing.T) { testExample(t, e) })
 	testFaults(t, e)
 	t.Run("mistakes", func(t *testing.T) { testFastAPIMistakes(t, e) })
+	t.Run("hung job", func(t *testing.T) { testHungJob(t, e.edited(t, "HOLD_SECONDS = 60", "HOLD_SECONDS = 1")) })
 }
 
 func testFastAPIMistakes(t *testing.T, e example) {
@@ -76,6 +77,19 @@ func TestTheNestJSExample(t *testing.T) {
 	t.Run("features", func(t *testing.T) { testExample(t, e) })
 	testFaults(t, e)
 	t.Run("mistakes", func(t *testing.T) { testNestJSMistakes(t, e) })
+	t.Run("password", func(t *testing.T) {
+		_, url := startProductionRedis(t)
+		wantResponse(t, e.deploy(t).start("REDIS_URL="+url, "PAWL_PASSWORD=secret").increment(1), "200")
+	})
+	t.Run("hung job", func(t *testing.T) { testHungJob(t, e.edited(t, "HOLD_MS = 60_000", "HOLD_MS = 1000")) })
+}
+
+// testHungJob checks that a report that hangs stops renewing its lock.
+func testHungJob(t *testing.T, e example) {
+	d := e.deploy(t)
+	s := d.start()
+	defer d.blockWrites("report")()
+	polltest.Until(t, "the job loses its lock", func() bool { return s.metric(`pawl_lost_total{class="report",reason="max-hold"`) > 0 })
 }
 
 func testNestJSMistakes(t *testing.T, e example) {

@@ -78,7 +78,7 @@ func TestTheStepsFromAnotherLock(t *testing.T) {
 			requireModule(t, "redis")
 			const pay = "def pay():\n print('paying', flush=True); input()\n"
 			before := pay + sample(t, "python", "import redis", store, "timeout=30, blocking_timeout=5", "timeout=3600, blocking_timeout=0.1")
-			after := pay + sample(t, "python", "import pawlock", store, "ttl=30, wait=5", "ttl=3600, wait=0.1")
+			after := pay + sample(t, "python", "import pawlock", store, "ttl=30, wait=5, max_hold=300", "ttl=3600, wait=0.1, max_hold=3600")
 			return [2]worker{
 				{func() *exec.Cmd { return python(t, debian, "-c", before) }, "LockError"},
 				{func() *exec.Cmd { return python(t, debian, "-c", after) }, "LockHeldError"},

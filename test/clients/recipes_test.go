@@ -12,17 +12,17 @@ func TestTheRecipesInPythonAndNode(t *testing.T) {
 		return strings.Join(blocks(t, "guides/recipes.md", lang, ""), "\n")
 	}
 	t.Run("python", func(t *testing.T) {
-		output(t, python(t, "python-oldest", "-c", fmt.Sprintf(pythonRecipes, startOnRedis(t), recipes(t, "python"))))
+		output(t, python(t, "python-oldest", "-c", fmt.Sprintf(pythonRecipes, startOnRedis(t), change(t, recipes(t, "python"), "max_hold=300", "max_hold=max_hold"))))
 	})
 	t.Run("node", func(t *testing.T) {
-		output(t, besideIORedis(t, fmt.Sprintf(nodeRecipes, startOnRedis(t), recipes(t, "js"))))
+		output(t, besideIORedis(t, fmt.Sprintf(nodeRecipes, startOnRedis(t), change(t, recipes(t, "js"), "maxHoldMs: 300_000", "maxHoldMs"))))
 	})
 }
 
 const pythonRecipes = `import asyncio, faulthandler, threading, time, pawlock
 from concurrent.futures import ThreadPoolExecutor
 faulthandler.dump_traceback_later(120, exit=True)
-client = pawlock.Client(%q)
+client, max_hold = pawlock.Client(%q), 300
 %s
 class Cache:
     def __init__(self): self.value, self.reads, self.computed = None, 0, 0
@@ -44,6 +44,17 @@ async def stampede():
 cache = Cache()
 assert asyncio.run(stampede()) == ["value"] * 20
 assert (cache.computed, cache.reads, flights) == (1, 22, {}), vars(cache)
+
+async def after_a_hung_computation():
+    global cache, max_hold
+    cache, max_hold = Cache(), 0.2
+    cache.compute_and_store = lambda _: asyncio.Future()
+    [error] = await asyncio.gather(cached("k"), return_exceptions=True)
+    assert isinstance(error, pawlock.LockLostError), error
+    cache, max_hold = Cache(), 300
+    return await cached("k")
+
+assert asyncio.run(after_a_hung_computation()) == "value"
 
 def until(condition):
     while not condition(): time.sleep(0.01)
@@ -74,6 +85,7 @@ import Redis from "ioredis";
 import { Client } from "pawlock";
 setTimeout(() => assert.fail("it hangs"), 120_000).unref();
 const client = new Client(new Redis(%q, { lazyConnect: true }));
+let maxHoldMs = 300_000;
 %s
 const times = (length, call) => Array.from({ length }, call);
 const cache = {
@@ -83,6 +95,12 @@ const cache = {
 };
 const values = await Promise.all([...times(20, () => cached("k")), fill("k")]); // the last stands for another process
 assert.deepEqual([values, cache.computed, cache.reads, flights.size], [times(21, () => "value"), 1, 22, 0]);
+
+const { computeAndStore } = cache;
+[cache.value, cache.computeAndStore, maxHoldMs] = [null, (key, signal) => sleep(3_600_000, null, { signal }), 200];
+await assert.rejects(cached("k"), { name: "LockLostError" });
+[cache.computeAndStore, maxHoldMs] = [computeAndStore, 300_000];
+assert.equal(await cached("k"), "value");
 
 let [calls, started, finish] = [[], [], false];
 const until = async (condition) => { while (!condition()) await sleep(10); };

@@ -1,29 +1,25 @@
 package clients
 
 import (
+	"fmt"
 	"os/exec"
-	"slices"
-	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
 func TestTheShutdownSamplesFreeTheKeyOnSIGTERM(t *testing.T) {
 	t.Parallel()
 	sample := func(t *testing.T, lang string, pairs ...string) string {
-		all := blocks(t, "reference/clients.md", lang, "import")
-		i := slices.IndexFunc(all, func(code string) bool { return strings.Contains(code, "SIGTERM") })
-		if i < 0 {
-			t.Fatalf("got no %s sample with SIGTERM, want one", lang)
-		}
-		return change(t, all[i], pairs...)
+		return change(t, sampleWith(t, lang, "SIGTERM"), pairs...)
 	}
 	for name, command := range map[string]func(*testing.T, string) *exec.Cmd{
 		"python": func(t *testing.T, store string) *exec.Cmd {
 			return python(t, "python-oldest", "-uc", sample(t, "python", documented, store)+"    import time\n    while True: time.sleep(0.01)")
 		},
 		"node": func(t *testing.T, store string) *exec.Cmd {
-			return besideIORedis(t, sample(t, "js", documented, store, "// return early", "await new Promise((done) => (stop.signal.onabort = done)); //"))
+			return besideIORedis(t, sample(t, "js", documented, store, `42"); //`, `42"); await new Promise((_, fail) => (stop.signal.onabort = () => fail(stop.signal.reason))); //`))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -35,7 +31,10 @@ func TestTheShutdownSamplesFreeTheKeyOnSIGTERM(t *testing.T) {
 			if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
 				t.Fatal(err)
 			}
-			s.succeeds()
+			polltest.Until(t, "the sample exits", s.ended.Load)
+			if got, want := fmt.Sprint(s.err), "exit status 143"; got != want {
+				t.Errorf("got %s for interrupted work, want %s", got, want)
+			}
 			output(t, exec.Command(pawl, "run", "--url", store, "-n", "invoice/42", "--", "true"))
 		})
 	}

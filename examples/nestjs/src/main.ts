@@ -16,8 +16,10 @@ const REDIS_URL = process.env.REDIS_URL ?? "redis://localhost:6379";
 const WAIT_MS = Number(process.env.WAIT_SECONDS ?? 20) * 1000;
 const TTL_MS = Number(process.env.TTL_SECONDS ?? 30) * 1000;
 const REPORT_SECONDS = Number(process.env.REPORT_SECONDS ?? 10);
+const REPORT_MAX_HOLD_MS = 60_000; // Otherwise one hung report would block all later ones.
 
 // Without these timeouts, a worker that freezes in its transaction blocks the next holder's fence.
+// Each is set to 0 first, because PostgreSQL does not shorten a transaction timer that is already running.
 const SET_TIMEOUTS = `SELECT set_config(name, '0', true) AS cleared, set_config(name, '${Math.round(TTL_MS / 2)}ms', true)
   FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout', 'tcp_user_timeout', 'lock_timeout']) name,
     current_setting(name, true) setting
@@ -89,10 +91,14 @@ class Reports {
   // With waitForCompletion, the shutdown waits for a report in progress.
   @Cron(`*/${REPORT_SECONDS} * * * * *`, { waitForCompletion: true })
   async write(): Promise<void> {
-    await this.locks.once("report", REPORT_SECONDS * 1000 / 2).run(async () => {
-      await this.db.manager.insert(Report, { counters: await this.db.manager.count(Counter) });
+    let started = false;
+    await this.locks.once("report", REPORT_SECONDS * 1000 / 2, { maxHoldMs: REPORT_MAX_HOLD_MS }).run(async (lease) => {
+      started = true;
+      const counters = await this.db.manager.count(Counter);
+      lease.check();
+      await this.db.manager.insert(Report, { counters });
     }).catch((error: unknown) => {
-      if (!(error instanceof LockHeldError)) throw error; // LockHeldError means that another worker was first
+      if (started || !(error instanceof LockHeldError)) throw error; // Otherwise another worker was first.
     });
   }
 }
@@ -109,6 +115,7 @@ class LockErrorFilter implements ExceptionFilter {
 // ioredis would ignore pawl's own parameters and schemes. Such a URL goes to pawl, and needs its binary.
 const isStoreUrl = /^\w+[+-]|[?&](quarantine|prefix|retention|allow_eviction)=/.test(REDIS_URL);
 const redis = isStoreUrl ? undefined : new Redis(REDIS_URL);
+if (redis && !redis.options.password) redis.options.password = process.env.PAWL_PASSWORD;
 
 function createClient(): Client {
   const options = { observer: prometheusObserver(promClient) };
