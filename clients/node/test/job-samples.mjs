@@ -7,6 +7,7 @@ import { once as event } from "node:events";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
+import process from "node:process";
 import { test } from "node:test";
 import { Client, LockHeldError, LockLostError, MemoryClient, UnavailableError } from "pawlock";
 
