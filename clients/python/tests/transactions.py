@@ -384,6 +384,8 @@ class Tasks(Checks, unittest.IsolatedAsyncioTestCase):
                 session.add(Account(id=1))
                 listen(session.sync_session, "before_commit", audit)
                 listen(session.sync_session, "before_commit", catch_an_error)
+        self.assertEqual(self.committed(), 0)
+        sqlalchemy.event.remove(session.sync_session, "before_commit", catch_an_error)
         async with session.begin():
             session.add(Account(id=1))
         self.assertEqual(self.committed(), 1)
