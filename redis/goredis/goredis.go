@@ -59,7 +59,7 @@ func New(rdb goredis.UniversalClient) driver.Backend {
 
 // NewNode adapts rdb for [redis.New], which accepts options:
 //
-//	backend, err := redis.New(goredis.NewNode(rdb), &redis.Options{Prefix: "app:"})
+//	backend, err := redis.New(goredis.NewNode(rdb), &redis.Options{Prefix: "app:lock:"})
 //
 // NewNode panics if rdb is nil.
 func NewNode(rdb goredis.UniversalClient) redis.Node {

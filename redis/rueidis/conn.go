@@ -26,14 +26,15 @@ func (n *node) Pin(ctx context.Context, _ string) (redis.Conn, error) {
 	return &conn{node: n, client: c, own: own, giveBack: giveBack}, nil
 }
 
-// A conn is one connection, taken from the pool with the first command. If one of its commands got
-// no reply, it is closed instead of being returned to the pool.
+// A conn is one connection, taken from the pool with the first command. It returns to the pool only
+// after a PING, and only if all its replies were [reusable]. Otherwise it is closed.
 type conn struct {
 	node     *node
 	client   rueidis.Client // owns the connection
 	own      rueidis.DedicatedClient
 	giveBack func()
-	failed   bool // see reusable
+	failed   bool // a reply was not reusable
+	pinged   bool // the last command was a PING
 }
 
 // EvalSHA implements redis.Conn.
@@ -94,15 +95,15 @@ func (c *conn) WaitAOF(ctx context.Context, replicas int, d time.Duration) (serv
 
 func (c *conn) do(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResult {
 	answer := c.own.Do(ctx, cmd)
-	c.failed = c.failed || !reusable(answer)
+	c.failed, c.pinged = c.failed || !reusable(answer), false
 	return answer
 }
 
-// wait sends WAIT or WAITAOF. Those can succeed on a server that has begun to refuse PING, so a
-// PING follows in the same round trip.
+// wait sends WAIT or WAITAOF. That is usually the last command, so the PING follows in the same round
+// trip.
 func (c *conn) wait(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResult {
 	answers := c.own.DoMulti(ctx, cmd, c.own.B().Ping().Build())
-	c.failed = c.failed || !reusable(answers[1])
+	c.failed, c.pinged = c.failed || !reusable(answers[1]), true
 	return answers[0]
 }
 
@@ -120,6 +121,12 @@ func reusable(answer rueidis.RedisResult) bool {
 func (c *conn) Close() error {
 	if c.failed {
 		go c.own.Close() // avoid giveBack, which may send a command and wait forever for the reply
+		return nil
+	}
+	// A script's reply does not show whether the server refuses PING: one that only reads can succeed
+	// during MISCONF, and one that writes gets READONLY during MASTERDOWN.
+	if !c.pinged {
+		go returnIfReusable(c.own, c.giveBack)
 		return nil
 	}
 	ended, cancel := context.WithCancel(context.Background())

@@ -10,7 +10,6 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/redis/internal/deadline"
-	"github.com/pawlock/pawl/redis/internal/inflight"
 )
 
 // Rueidis does not always return when its context is done. A request can block on another
@@ -74,11 +73,7 @@ func dedicate(ctx context.Context, c rueidis.Client) (own rueidis.DedicatedClien
 	l, err := deadline.Await(ctx, deadline.NoGrace, func() (l lent) {
 		l.own, l.giveBack = c.Dedicate()
 		return l
-	}, func(l lent) {
-		ctx, cancel := context.WithTimeout(context.Background(), inflight.PingWait)
-		defer cancel()
-		pingAndReturn(ctx, l.own, l.giveBack)
-	})
+	}, func(l lent) { returnIfReusable(l.own, l.giveBack) })
 	return l.own, l.giveBack, err
 }
 

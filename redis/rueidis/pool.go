@@ -7,6 +7,7 @@ import (
 
 	"github.com/redis/rueidis"
 
+	"github.com/pawlock/pawl/redis/internal/inflight"
 	"github.com/pawlock/pawl/redis/internal/overdue"
 )
 
@@ -60,6 +61,13 @@ func pingDedicated(ctx context.Context, c rueidis.Client) bool {
 	// The pool may have been full of dead connections, and now has room.
 	own, giveBack := c.Dedicate()
 	return pingAndReturn(ctx, own, giveBack)
+}
+
+// returnIfReusable is pingAndReturn for a connection whose caller has gone.
+func returnIfReusable(own rueidis.DedicatedClient, giveBack func()) {
+	ctx, cancel := context.WithTimeout(context.Background(), inflight.PingWait)
+	defer cancel()
+	pingAndReturn(ctx, own, giveBack)
 }
 
 // pingAndReturn reports whether own gets a reply to a ping, and gives it back or closes it.

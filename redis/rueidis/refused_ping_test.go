@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -20,7 +21,23 @@ import (
 )
 
 // Rueidis adds a PING to each UNSUBSCRIBE, and panics on its own goroutine if the server refuses that
-// PING. A failure of these tests is therefore a crash of the test binary.
+// PING. These tests therefore run in their own processes.
+
+// inOwnProcess runs the test again in a child process, which calls f.
+func inOwnProcess(t *testing.T, f func()) {
+	const variable = "RUEIDIS_TEST_CHILD"
+	if os.Getenv(variable) != "" {
+		f()
+		return
+	}
+	t.Parallel()
+	testserver.Require(t, "redis", testserver.Program())
+	child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+	child.Env = append(os.Environ(), variable+"=1")
+	if out, err := child.CombinedOutput(); err != nil {
+		t.Errorf("got %v, want no crash or failure:\n%s", err, out)
+	}
+}
 
 // refusePing makes s respond to PING with the error code, and returns a function that ends this.
 func refusePing(t *testing.T, s *testserver.Redis, code string) (repair func()) {
@@ -55,10 +72,11 @@ func refusePing(t *testing.T, s *testserver.Redis, code string) (repair func()) 
 }
 
 func forEachRefusal(t *testing.T, f func(t *testing.T, s *testserver.Redis, code string)) {
-	t.Parallel()
-	for _, code := range []string{"BUSY", "MISCONF", "MASTERDOWN"} {
-		t.Run(code, func(t *testing.T) { f(t, testserver.StartRedis(t, testserver.RedisOptions{}), code) })
-	}
+	inOwnProcess(t, func() {
+		for _, code := range []string{"BUSY", "MISCONF", "MASTERDOWN"} {
+			t.Run(code, func(t *testing.T) { f(t, testserver.StartRedis(t, testserver.RedisOptions{}), code) })
+		}
+	})
 }
 
 // pipeliningNode returns a node whose pooled connection sends UNSUBSCRIBE when it is returned. A
@@ -121,40 +139,58 @@ func TestAConnectionIsNotReturnedAfterARefusedScript(t *testing.T) {
 	})
 }
 
+// Redis 6 runs a script until its first write, as does any version if the script has no flags. An
+// acquire that finds the key held may write nothing.
+func TestAConnectionIsNotReturnedAfterAReadOnAFullDisk(t *testing.T) {
+	inOwnProcess(t, func() {
+		s := testserver.StartRedis(t, testserver.RedisOptions{})
+		node := pipeliningNode(t, s)
+		conn, repair := pin(t, node), refusePing(t, s, "MISCONF")
+		if _, err := conn.Eval(t.Context(), "return 1", nil); err != nil {
+			t.Errorf("got %v, want a reply", err)
+		}
+		conn.Close()
+		repair()
+		wantWorkingPool(t, node)
+	})
+}
+
 // With MISCONF, WAIT succeeds although PING would not.
 func TestAConnectionIsNotReturnedAfterAWaitOnAFullDisk(t *testing.T) {
-	t.Parallel()
-	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	node := pipeliningNode(t, s)
-	conn, repair := pin(t, node), refusePing(t, s, "MISCONF")
-	if _, err := conn.Wait(t.Context(), 0, time.Second); err != nil {
-		t.Errorf("WAIT: got %v, want a reply", err)
-	}
-	conn.Close()
-	repair()
-	wantWorkingPool(t, node)
+	inOwnProcess(t, func() {
+		s := testserver.StartRedis(t, testserver.RedisOptions{})
+		node := pipeliningNode(t, s)
+		conn, repair := pin(t, node), refusePing(t, s, "MISCONF")
+		if _, err := conn.Wait(t.Context(), 0, time.Second); err != nil {
+			t.Errorf("WAIT: got %v, want a reply", err)
+		}
+		conn.Close()
+		repair()
+		wantWorkingPool(t, node)
+	})
 }
 
 func TestALateConnectionIsNotReturnedToAFullDisk(t *testing.T) {
-	t.Parallel()
-	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	var dialGate sync.RWMutex
-	node := adapter.NewNode(connect(t, s.Addr, func(o *rueidis.ClientOption) {
-		o.AlwaysPipelining = true
-		o.DialCtxFn = func(ctx context.Context, addr string, d *net.Dialer, _ *tls.Config) (net.Conn, error) {
-			dialGate.RLock()
-			defer dialGate.RUnlock()
-			return d.DialContext(ctx, "tcp", addr)
+	inOwnProcess(t, func() {
+		s := testserver.StartRedis(t, testserver.RedisOptions{})
+		var dialGate sync.RWMutex
+		node := adapter.NewNode(connect(t, s.Addr, func(o *rueidis.ClientOption) {
+			o.AlwaysPipelining = true
+			o.DialCtxFn = func(ctx context.Context, addr string, d *net.Dialer, _ *tls.Config) (net.Conn, error) {
+				dialGate.RLock()
+				defer dialGate.RUnlock()
+				return d.DialContext(ctx, "tcp", addr)
+			}
+		}))
+		repair := refusePing(t, s, "MISCONF")
+		dialGate.Lock()
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		if _, err := node.Pin(ctx, "k"); err == nil {
+			t.Error("got a connection before its dial")
 		}
-	}))
-	repair := refusePing(t, s, "MISCONF")
-	dialGate.Lock()
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	if _, err := node.Pin(ctx, "k"); err == nil {
-		t.Error("got a connection before its dial")
-	}
-	dialGate.Unlock()
-	repair()
-	wantWorkingPool(t, node)
+		dialGate.Unlock()
+		repair()
+		wantWorkingPool(t, node)
+	})
 }

@@ -56,6 +56,8 @@ func mutants() []mutant {
 		handOverMutants(),
 		standInMutants(),
 		leavingMutants(),
+		ownClientMutants(),
+		releaseRequestMutants(),
 		backoffMutants(),
 		fileMutants(),
 		hintMutants(),
