@@ -118,10 +118,10 @@ func (p *program) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "pawl",
 		Short: "Run commands under a distributed lock",
-		Example: `  pawl run deploy -- ./deploy.sh                       one at a time, the others wait
-  pawl run -n nightly -- ./report.sh                   one at a time, the others give up (exit 75)
-  pawl run --url redis://r1 --slots 3 build -- make    three at a time, on all machines that use r1
-  pawl show deploy                                     show the holders and waiters`,
+		Example: `  pawl run deploy -- ./deploy.sh                     # one at a time, the others wait
+  pawl run -n nightly -- ./report.sh                 # one at a time, the others give up (exit 75)
+  pawl run --url redis://r1 --slots 3 build -- make  # three at a time, on all machines that use r1
+  pawl show deploy                                   # show the holders and waiters`,
 		Long: `pawl runs a command while it holds a lock, and stops the command before anyone else can get the lock.
 Without --url the locks are files, local to this user and host.
 
