@@ -48,7 +48,7 @@ store or trigger a failover during the run. Do so several times, because few loc
 failure may miss them all. Ctrl-C stops the test early and prints the results so far.`,
 		Example: `  pawl verify --url redis://r1 --duration 1m
   pawl verify --url redis+sentinel://s1,s2,s3/main --clients 20 --html verify.html
-  pawl verify --json | jq -e .sound`,
+  pawl verify --json >verify.json    # exits with 0 only if all checks pass`,
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(*cobra.Command, []string) error {
 			switch {
