@@ -37,9 +37,11 @@
 //			return err
 //		}
 //		defer s.Shutdown()
+//		report := func(_ uuid.UUID, job string, err error) { log.Printf("%s: %v", job, err) }
 //		_, err = s.NewJob(
 //			gocron.DurationJob(time.Hour),
 //			gocron.NewTask(refresh),
+//			gocron.WithEventListeners(gocron.AfterJobRunsWithError(report)),
 //			gocron.WithContext(ctx), // cancels the task when leadership is lost
 //			// Each new leader runs the job again, so omit this line for a cron job.
 //			gocron.WithStartAt(gocron.WithStartImmediately()),

@@ -124,6 +124,11 @@ func TestTheCodeInTheDocument(t *testing.T) {
 				t.Errorf("with the token %d: got %d, want %d", c.number, got, c.status)
 			}
 		}
+		ctx := pawl.ContextWithToken(t.Context(), pawl.Token{Key: "invoices", Number: 5})
+		mux.Handle("/old/42", http.RedirectHandler("/invoices/42", http.StatusMovedPermanently))
+		if got := put(t, ctx, client, server.URL+"/old/42"); got != http.StatusMovedPermanently {
+			t.Errorf("after a redirect: got %d, which hides that nothing was written", got)
+		}
 		if served != 1 {
 			t.Errorf("served %d requests, want one", served)
 		}
@@ -245,7 +250,11 @@ func serve(mux *http.ServeMux, guard fence.Guard, serves func()) *http.Client {
 		serves()
 		fmt.Fprintln(w, "paid")
 	})
-	client := &http.Client{Transport: &fencehttp.Transport{}} // takes the token from the request's context
+	client := &http.Client{
+		Transport: &fencehttp.Transport{}, // takes the token from the request's context
+		// A redirect can turn a PUT into a GET, whose 200 would look like a write.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 
 	mux.Handle("/invoices/", fencehttp.Guard(guard, handler, &fencehttp.Options{
 		Lock: func(*http.Request) string { return "invoices" }, // refuse the tokens of any other lock

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
+	"github.com/google/uuid"
 	"github.com/hibiken/asynq"
 	"github.com/pressly/goose/v3"
 	"github.com/redis/go-redis/v9"
@@ -198,9 +199,11 @@ func leadGocron(ctx context.Context, client *pawl.Client, refresh func(context.C
 			return err
 		}
 		defer s.Shutdown()
+		report := func(_ uuid.UUID, job string, err error) { log.Printf("%s: %v", job, err) }
 		_, err = s.NewJob(
 			gocron.DurationJob(time.Hour),
 			gocron.NewTask(refresh),
+			gocron.WithEventListeners(gocron.AfterJobRunsWithError(report)),
 			gocron.WithContext(ctx), // cancels the task when leadership is lost
 			// Each new leader runs the job again, so omit this line for a cron job.
 			gocron.WithStartAt(gocron.WithStartImmediately()),

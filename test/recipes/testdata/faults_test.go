@@ -399,9 +399,21 @@ func TestTheProductionClientFinishesASlowMigration(t *testing.T) {
 	})
 }
 
-func leadGocron(ctx context.Context, client *pawl.Client, refresh func(context.Context)) error {
+func leadGocron(ctx context.Context, client *pawl.Client, refresh func(context.Context) error) error {
 	// printed: adapters/gocronlock/gocronlock.go client.Election
 	return err
+}
+
+func TestALeadersFailedJobIsLogged(t *testing.T) {
+	inWorld(t, func(t *testing.T, ctx context.Context, w *world) {
+		ctx, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
+		leadGocron(ctx, w.client, func(context.Context) error { return errors.New("the feed is down") })
+		synctest.Wait()
+		if got := w.logged.String(); !strings.Contains(got, "the feed is down") {
+			t.Errorf("got the log %q, want the job's error in it", got)
+		}
+	})
 }
 
 func TestTheProductionClientRunsAnHourlyJobHourly(t *testing.T) {
@@ -410,7 +422,7 @@ func TestTheProductionClientRunsAnHourlyJobHourly(t *testing.T) {
 		defer cancel()
 		var runs atomic.Int32
 		onTwoReplicas(w.store, func(client *pawl.Client) {
-			leadGocron(ctx, client, func(context.Context) { runs.Add(1) })
+			leadGocron(ctx, client, func(context.Context) error { runs.Add(1); return nil })
 		})
 		if got := runs.Load(); got != 24 {
 			t.Errorf("got %d runs in a day, want 24", got)
