@@ -24,18 +24,19 @@ type attempt struct {
 
 	mu       sync.Mutex // never held across I/O
 	attempt  *ballot.Attempt
-	claim    driver.Claim   // the claim as last requested; guarded by mu
-	until    time.Duration  // when the claim will have expired on every node; guarded by mu
-	valid    time.Duration  // a majority has the claim until this time, 0 if unknown; guarded by mu
-	kept     time.Duration  // until when the key must stay locked after a release with driver.Claim.Keep; guarded by mu
-	errs     []error        // the last error of each node, nil for success; guarded by mu
-	barred   bool           // a node's vote was discarded because of its clock; guarded by mu
-	notice   *driver.Notice // guarded by mu
-	watches  []*watch       // guarded by mu
-	overdue  *time.Timer    // calls ballot.Attempt.Overdue at the acquire's deadline; guarded by mu
-	lastSeen uint64         // the highest token that any node reported; guarded by mu
-	nodeTime time.Time      // the node's time in the latest response; guarded by mu
-	pending  pendingNodes   // whether the release is still outstanding on no, few or many nodes, as last counted for Close; guarded by mu
+	claim    driver.Claim    // the claim as last requested; guarded by mu
+	until    time.Duration   // when the claim will have expired on every node; guarded by mu
+	valid    time.Duration   // a majority has the claim until this time, 0 if unknown; guarded by mu
+	kept     time.Duration   // until when the key must stay locked after a release with driver.Claim.Keep; guarded by mu
+	errs     []error         // the last error of each node, nil for success; guarded by mu
+	barred   bool            // a node's vote was discarded because of its clock; guarded by mu
+	notice   *driver.Notice  // guarded by mu
+	requests releaseRequests // guarded by mu
+	watches  []*watch        // guarded by mu
+	overdue  *time.Timer     // calls ballot.Attempt.Overdue at the acquire's deadline; guarded by mu
+	lastSeen uint64          // the highest token that any node reported; guarded by mu
+	nodeTime time.Time       // the node's time in the latest response; guarded by mu
+	pending  pendingNodes    // whether the release is still outstanding on no, few or many nodes, as last counted for Close; guarded by mu
 }
 
 // A call holds the context and the deadlines for the node requests of one backend call.
@@ -215,7 +216,7 @@ func (h *attempt) note(r ballot.Request, ans ballot.Answer, g driver.Grant, err 
 		}
 	case err == nil && (r.Op == ballot.Acquire || r.Op == ballot.Renew || r.Op == ballot.Confirm):
 		h.lastSeen, h.nodeTime = max(h.lastSeen, g.Token), g.Now
-		if g.Notice != nil {
+		if g.Notice != nil && h.requests.isNew(r.Node, *g.Notice) {
 			h.notice = g.Notice
 		}
 	}

@@ -1,0 +1,33 @@
+package quorum
+
+import "github.com/pawlock/pawl/driver"
+
+// releaseRequests tells a new release request from another node's copy of a known one. Each node
+// stamps its copy with its own clock, so the copies differ, and the holder would react to each.
+type releaseRequests struct {
+	byNode map[int]nodeRequests
+	most   int // the most requests that one node has shown
+}
+
+type nodeRequests struct {
+	last  driver.Notice
+	count int
+}
+
+// isNew records that node has responded with n, and reports whether no node has shown as many
+// requests before. Any two requests have reached a common node, which shows the second as new.
+func (r *releaseRequests) isNew(node int, n driver.Notice) bool {
+	seen := r.byNode[node]
+	if seen.count > 0 && seen.last == n {
+		return false
+	}
+	if r.byNode == nil {
+		r.byNode = map[int]nodeRequests{}
+	}
+	r.byNode[node] = nodeRequests{n, seen.count + 1}
+	if seen.count < r.most {
+		return false
+	}
+	r.most = seen.count + 1
+	return true
+}
