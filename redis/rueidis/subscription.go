@@ -125,7 +125,7 @@ func (s *subscription) work() {
 // do sends cmd, with heartbeat as its timeout.
 func (s *subscription) do(cmd rueidis.Completed) rueidis.RedisResult {
 	if cmd.IsUnsub() { // rueidis can panic if the server refuses PING: see reusable
-		if answer := s.do(s.own.B().Ping().Build()); answer.Error() != nil {
+		if answer := s.do(s.own.B().Ping().Build()); !reusable(answer) {
 			return answer
 		}
 	}
