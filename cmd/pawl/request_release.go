@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -25,7 +26,7 @@ func (p *program) requestReleaseCommand() *cobra.Command {
 		Use:   "request-release LOCK",
 		Short: "Ask a lock's holders to release it",
 		Example: `  pawl request-release worker --reason "rebooting web-1, OPS-7"
-  pawl request-release worker --wait 5m && echo "the old holder has gone"`,
+  pawl request-release worker --wait 5m && echo "the old hold has ended"`,
 		Long: `Ask the current holders of a lock to release it. The holders decide, so a request never ends a hold, and never
 lets two processes overlap. A free lock is a success.
 
@@ -33,7 +34,8 @@ A holder sees the request at its next renewal. pawl run prints it, and with --on
 that signal to its command. A program must watch its lease for requests. A holder from pawl acquire ignores them.
 
 With --wait, pawl exits with 0 when the holders that it asked have gone, even if a successor holds the lock, and
-otherwise with 75. The request stays in effect. PAWL_WAIT and the configured wait do not apply.
+otherwise with 75, or with 69 if the store is unavailable. A hold that has expired or was lost also counts as gone.
+The request stays in effect after the wait. PAWL_WAIT and the configured wait do not apply.
 
 pawl exits with 75 if the lock is only kept for the period of a job that has ended, and with 78 if the holder is
 not a pawl client. A store keeps 16 requests per lock, so pawl asks 16 holders at a time: for more, use --wait.`,
@@ -96,7 +98,8 @@ func (r *releaseRequest) run() error {
 		return r.nobodyHears(holders[0])
 	}
 	// A further notice would push the oldest out of the store, perhaps before its holder has seen it.
-	for group := range slices.Chunk(slices.Clone(r.remaining), driver.MaxNotices) {
+	groups := slices.Collect(slices.Chunk(slices.Clone(r.remaining), driver.MaxNotices))
+	for i, group := range groups {
 		for _, h := range group {
 			if err := r.ask(h); err != nil {
 				return err
@@ -105,11 +108,30 @@ func (r *releaseRequest) run() error {
 		if !r.waits {
 			return r.checkAllAsked()
 		}
-		if err := r.awaitRelease(began); err != nil {
+		awaited, deadline := slices.Clone(r.remaining), r.wait
+		if i < len(groups)-1 {
+			awaited = group
+			deadline = min(deadline, time.Since(began)+untilAllHaveSeen(group))
+		}
+		if err := r.awaitRelease(awaited, began, deadline); err != nil {
 			return err
 		}
+		if time.Since(began) >= r.wait {
+			break
+		}
+	}
+	if len(r.remaining) > 0 {
+		return r.stillHeld()
 	}
 	return nil
+}
+
+// untilAllHaveSeen returns a time within which each of the holders renews or expires.
+func untilAllHaveSeen(holders []pawl.Holder) (longest time.Duration) {
+	for _, h := range holders {
+		longest = max(longest, h.Left, h.TTL)
+	}
+	return longest
 }
 
 // readHolders returns the key's current holders, without its waiters.
@@ -167,26 +189,32 @@ func (r *releaseRequest) checkAllAsked() error {
 		unasked, plain.Quote(r.key), driver.MaxNotices, r.suggest("request-release", r.key, "--wait", "5m"))
 }
 
-// awaitRelease polls until all holders that were asked have gone. It outlasts a store outage, because
-// a holder may release during one.
-func (r *releaseRequest) awaitRelease(began time.Time) error {
+// awaitRelease polls until the awaited holders have gone, or the deadline, which counts from began,
+// has passed. It outlasts a store outage, because a holder may release during one.
+func (r *releaseRequest) awaitRelease(awaited []pawl.Holder, began time.Time, deadline time.Duration) error {
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		holders, err := r.readHolders()
 		if err == nil {
 			r.noteDepartures(holders)
 		}
-		staying := slices.IndexFunc(r.remaining, func(h pawl.Holder) bool { return indexOfHolder(r.asked, h) >= 0 })
-		left := r.wait - time.Since(began)
+		staying := slices.ContainsFunc(awaited, func(h pawl.Holder) bool { return indexOfHolder(r.remaining, h) >= 0 })
+		waited := time.Since(began)
 		switch {
-		case staying < 0:
+		case !staying:
 			return nil
-		case err != nil && (left <= 0 || classify(err) != exitUnreachable):
-			return r.unseen(r.store, err)
-		case left <= 0:
-			return r.stillHeld(r.remaining[staying])
+		case err != nil && (waited >= r.wait || classify(err) != exitUnreachable):
+			return r.cannotTell(err)
+		case err == nil && waited >= deadline:
+			return nil
 		}
-		time.Sleep(min(pause, left))
+		time.Sleep(min(pause, r.wait-waited))
 	}
+}
+
+func (r *releaseRequest) cannotTell(err error) *failure {
+	err = r.store.explain(err)
+	return fail(classify(err), "cannot tell whether %s was released, because pawl cannot read %s: %s; check %s",
+		plain.Quote(r.key), r.store.name, plain.Text(fault.Reason(err)), r.suggest("show", r.key))
 }
 
 // noteDepartures drops the remaining holders that no longer work under the key.
@@ -217,9 +245,14 @@ func (r *releaseRequest) drop(h pawl.Holder) bool {
 	return i >= 0
 }
 
-func (r *releaseRequest) stillHeld(h pawl.Holder) *failure {
-	return fail(exitBusy, "%s still holds %s after --wait %s: it has not renewed yet, is still finishing, or ignores requests; wait longer, or stop that process, and if the lock remains, type %s",
-		view.Process(h), plain.Quote(r.key), plain.Duration(r.wait), r.suggest("force-release", r.key, "--id", view.TypedID(h)))
+func (r *releaseRequest) stillHeld() *failure {
+	h, others := r.remaining[0], ""
+	if len(r.remaining) > 1 {
+		unasked := slices.DeleteFunc(slices.Clone(r.remaining), func(h pawl.Holder) bool { return indexOfHolder(r.asked, h) >= 0 })
+		others = fmt.Sprintf(" (%d holders remain, of which %d got no request yet)", len(r.remaining), len(unasked))
+	}
+	return fail(exitBusy, "%s still holds %s after --wait %s%s: it has not renewed yet, is still finishing, or ignores requests; wait longer, or stop that process, and if the lock remains, type %s",
+		view.Process(h), plain.Quote(r.key), plain.Duration(r.wait), others, r.suggest("force-release", r.key, "--id", view.TypedID(h)))
 }
 
 func indexOfHolder(holders []pawl.Holder, h pawl.Holder) int {

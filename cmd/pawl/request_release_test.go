@@ -87,28 +87,33 @@ func changeLeaders(t *testing.T, url string) {
 	}
 }
 
-// The store keeps only driver.MaxNotices requests, so further ones would push out some that nobody has seen.
-func TestARequestReachesMoreHoldersThanTheStoreKeepsNoticesFor(t *testing.T) {
-	t.Parallel()
-	url := fileURL(t)
+// holdShares takes n permits of the semaphore k.
+func holdShares(t *testing.T, url string, n int, ttl time.Duration) (leases []*pawl.Lease) {
 	backend, err := storeurl.Open(url, file.Opener())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer backend.Close()
-	client, err := pawl.New(backend, &pawl.Options{TTL: time.Hour, RenewEvery: 500 * time.Millisecond})
+	t.Cleanup(func() { backend.Close() })
+	client, err := pawl.New(backend, &pawl.Options{TTL: ttl, RenewEvery: 500 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer client.Close()
-	var leases []*pawl.Lease
-	for range 2*driver.MaxNotices + 1 {
+	t.Cleanup(func() { client.Close() })
+	for range n {
 		lease, err := client.Semaphore("k", 100).TryAcquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		leases = append(leases, lease)
 	}
+	return leases
+}
+
+// The store keeps only driver.MaxNotices requests, so further ones would push out some that nobody has seen.
+func TestARequestReachesMoreHoldersThanTheStoreKeepsNoticesFor(t *testing.T) {
+	t.Parallel()
+	url := fileURL(t)
+	leases := holdShares(t, url, 2*driver.MaxNotices+1, time.Hour)
 	code, out := ask(t, url, "request-release", "k", "--json")
 	var result requested
 	if err := json.Unmarshal([]byte(out), &result); err != nil || code != exitBusy || len(result.Asked) != driver.MaxNotices {
@@ -126,6 +131,19 @@ func TestARequestReachesMoreHoldersThanTheStoreKeepsNoticesFor(t *testing.T) {
 	if code, out := ask(t, url, "request-release", "k", "--wait", fmt.Sprint(hung)); code != exitOK || isHeld(t, url, "k") {
 		t.Errorf("with --wait: got exit %d, %q and\n%s\nwant 0 and a free lock", code, out, shownBy(url, "k"))
 	}
+}
+
+func TestAHolderThatIgnoresARequestDelaysNoOtherForLong(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-all runs it")
+	}
+	t.Parallel()
+	url := fileURL(t)
+	leases := holdShares(t, url, driver.MaxNotices+1, 10*time.Second)
+	startPawl(t, url, "request-release", "k", "--wait", "forever")
+	polltest.Until(t, "each holder has the request", func() bool {
+		return !slices.ContainsFunc(leases, func(l *pawl.Lease) bool { return l.Notice() == nil })
+	})
 }
 
 func TestARequestToAForeignHolderFails(t *testing.T) {
