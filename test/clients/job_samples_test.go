@@ -77,7 +77,7 @@ func TestTheCeleryTaskSurvivesAnOutage(t *testing.T) {
 	redis.Kill()
 	must(t, os.WriteFile(filepath.Join(dir, "outage"), nil, 0o600))
 	awaitTask("sending the retry")
-	time.Sleep(2 * time.Second) // longer than Celery's own attempts to reach the broker
+	time.Sleep(8 * time.Second) // By default, Celery gives up on the broker after 6 s.
 	redis.Start()
 	awaitTask("succeeded in")
 	if got := strings.Count(worker.out.String(), "paying"); got != 1 {
