@@ -102,6 +102,20 @@ await assert.rejects(cached("k"), { name: "LockLostError" });
 [cache.computeAndStore, maxHoldMs] = [computeAndStore, 300_000];
 assert.equal(await cached("k"), "value");
 
+// This computation ignores its signal, so its own caller keeps waiting.
+let finishComputation;
+[cache.value, maxHoldMs] = [null, 200];
+await new Promise((lost) => {
+  cache.computeAndStore = (key, signal) => new Promise((resolve) => {
+    finishComputation = resolve;
+    if (signal.aborted) lost();
+    signal.addEventListener("abort", lost);
+  });
+  cached("hung").catch(lost);
+});
+assert.equal(flights.size, 0);
+finishComputation?.();
+
 let [calls, started, finish] = [[], [], false];
 const until = async (condition) => { while (!condition()) await sleep(10); };
 const work = (name) => () => (started.push(name), until(() => finish));
