@@ -12,8 +12,8 @@ import (
 func TestARenewalReportsEachReleaseRequestAsOneNotice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
-		for _, s := range c.servers {
-			s.jitter(time.Millisecond) // so that the copies of a request get different times
+		for i, s := range c.servers {
+			s.jitter(time.Duration(i) * time.Millisecond) // so that the copies of a request get different times
 		}
 		p := c.process(t, nil)
 		held, err := p.try(p.mutex("k"))
