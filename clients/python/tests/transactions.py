@@ -175,6 +175,29 @@ class SQLAlchemy(Checks):
         listen(sessions := sessionmaker(ENGINES["postgres"]), "after_flush_postexec", add_a_row)
         self.assertEqual(self.outcome(sessions), (InternalError, 0))
 
+    def test_a_hook_that_catches_an_error_when_an_open_savepoint_ends(self):
+        def leave_open(session):
+            if not session.in_nested_transaction():
+                session.begin_nested()
+
+        def leave_two_open(session):
+            session.begin_nested()
+            session.begin_nested()
+
+        def in_a_hook(session):
+            listen(session, "before_commit", leave_open)
+
+        def careless(session, ended):
+            if ended.nested:
+                catch_an_error(session)
+
+        for then in (leave_open, leave_two_open, in_a_hook):
+            with self.subTest(then.__name__):
+                sessions = sessionmaker(ENGINES["postgres"])
+                self.assertEqual(self.outcome(sessions, then), (None, 1))
+                listen(sessions, "after_transaction_end", careless)
+                self.assertEqual(self.outcome(sessions, then), (InternalError, 0))
+
     def test_a_reused_session_has_no_hook_of_ours(self):
         sessions = sessionmaker(ENGINES["postgres"], binds={Account: ENGINES["sqlite"]})
         listen(sessions, "before_commit", audit)

@@ -5,7 +5,7 @@ A PawlError means not committed: once the commit begins, a loss neither cancels 
 """
 
 import math
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from typing import Any, NoReturn
 
@@ -119,7 +119,8 @@ def _prepare_commit(db: Any, begun: Begun, held: Held) -> None:
     has_hooks = False
     if _cursors.is_session(db):
         _flush(db)  # The commit would do so, but only after the last check of the lock.
-        has_hooks = bool(db.dispatch.before_commit)
+        # The commit of a savepoint that is still open runs other hooks.
+        has_hooks = bool(db.dispatch.before_commit) or db.in_nested_transaction()
     _Closing(begun, held, keep_marker=has_hooks).run(db)
     if has_hooks:  # They can catch a SQL error too. The hook that is added last runs last.
         _check_after_hooks(db, begun, held)
@@ -131,17 +132,35 @@ def _check_after_hooks(db: Any, begun: Begun, held: Held) -> None:
     before_commit fires for both. If a savepoint is left open, it fires twice inside that savepoint: first
     for the commit, and then for the savepoint.
     """
-    seen_savepoints = set()
+    seen_savepoints, listen = set(), begun.listen
+    assert listen
 
-    def check_again(session: Any) -> None:
+    def check(session: Any) -> None:
+        _flush(session)
+        _Closing(begun, held).run(session)
+
+    def before_commit(session: Any) -> None:
         savepoint = session.get_nested_transaction()
-        if savepoint is None or savepoint in seen_savepoints:
-            _flush(session)
-            _Closing(begun, held).run(session)
+        if savepoint is None:
+            check(session)
+        elif savepoint in seen_savepoints:
+            check(session)
+            _check_after_savepoints(session, listen, check)
         seen_savepoints.add(savepoint)
 
-    assert begun.listen
-    begun.listen(db, "before_commit", check_again)
+    listen(db, "before_commit", before_commit)
+
+
+def _check_after_savepoints(db: Any, listen: _databases.Listen, check: Callable[[Any], None]) -> None:
+    """Call check when the outermost open savepoint has committed, and the hooks for its end have run."""
+    committed = set()
+
+    def after_end(session: Any, ended: Any) -> None:
+        if ended in committed and not session.in_nested_transaction():
+            check(session)
+
+    listen(db, "after_commit", lambda session: committed.add(session.get_nested_transaction()))
+    listen(db, "after_transaction_end", after_end)
 
 
 def _flush(session: Any) -> None:
