@@ -198,6 +198,16 @@ class SQLAlchemy(Checks):
                 listen(sessions, "after_transaction_end", careless)
                 self.assertEqual(self.outcome(sessions, then), (InternalError, 0))
 
+    def test_a_generator_may_leave_a_savepoint_open(self):
+        def in_a_savepoint(session):
+            with session.begin_nested():
+                yield
+
+        with self.lock.transaction(sessionmaker(ENGINES["postgres"])) as session:
+            next(_suspended := in_a_savepoint(session))
+            self.insert(session)
+        self.assertEqual(self.committed("postgres"), 1)
+
     def test_a_reused_session_has_no_hook_of_ours(self):
         sessions = sessionmaker(ENGINES["postgres"], binds={Account: ENGINES["sqlite"]})
         listen(sessions, "before_commit", audit)

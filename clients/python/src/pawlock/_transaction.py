@@ -134,10 +134,11 @@ def _check_after_hooks(db: Any, begun: Begun, held: Held) -> None:
     """
     seen_savepoints, listen = set(), begun.listen
     assert listen
+    connection = db.connection()  # The session rejects SQL inside the with block of an ended savepoint.
 
     def check(session: Any) -> None:
         _flush(session)
-        _Closing(begun, held).run(session)
+        _Closing(begun, held).run(connection)
 
     def before_commit(session: Any) -> None:
         savepoint = session.get_nested_transaction()
