@@ -206,14 +206,9 @@ func (h *attempt) note(r ballot.Request, ans ballot.Answer, g driver.Grant, err 
 		h.errs[r.Node], h.barred = errBarred, true
 	}
 	var held *driver.HeldError
-	var lost *driver.LostError
 	switch {
 	case errors.As(err, &held):
 		h.lastSeen, h.nodeTime = max(h.lastSeen, held.Last), held.Now
-	case errors.As(err, &lost):
-		if lost.Notice != nil {
-			h.notice = lost.Notice
-		}
 	case err == nil && (r.Op == ballot.Acquire || r.Op == ballot.Renew || r.Op == ballot.Confirm):
 		h.lastSeen, h.nodeTime = max(h.lastSeen, g.Token), g.Now
 		if g.Notice != nil && h.requests.isNew(r.Node, *g.Notice) {

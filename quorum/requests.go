@@ -15,7 +15,8 @@ type nodeRequests struct {
 }
 
 // isNew records that node has responded with n, and reports whether no node has shown as many
-// requests before. Any two requests have reached a common node, which shows the second as new.
+// requests before. The first request is always new. A later one can go unnoticed if each node that
+// it has reached has missed an earlier one.
 func (r *releaseRequests) isNew(node int, n driver.Notice) bool {
 	seen := r.byNode[node]
 	if seen.count > 0 && seen.last == n {
