@@ -9,6 +9,11 @@ func pythonTransactionMutants() []mutant {
 	return []mutant{
 		in(block, "commits another transaction", `!= "on":`, `== "off":`),
 		in(block, "trusts the commit hooks", "if has_hooks:", "if False:"),
+		in(block, "hooks: trusts an open savepoint", " or db.in_nested_transaction()", ""),
+		in(block, "hooks: checks through a session that rejects SQL", "run(connection)", "run(session)"),
+		in(block, "hooks: flushes only once", "range(MAX_FLUSHES)", "range(1)"),
+		in(databases, "hooks: stay on the session", "until_ended.callback(remove)", "pass"),
+		in(block, "counts a block that never started", "stack.callback(held.allow_retry)", "pass"),
 		in(block, "passes on a hook's lock error", "if held._committing:", "if False:"),
 		in(block, "starts the work after a loss", "self._held.check()", "pass"),
 		in(block, "fences only the first key", "for lease in self._leases:", "for lease in self._leases[:1]:"),
