@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/adapters/tusdlock
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270102094838-be2c0f4a564f
+	github.com/pawlock/pawl v0.0.0-20270102184012-3ba09f51221b
 	github.com/tus/tusd/v2 v2.9.1
 )
 
