@@ -35,11 +35,11 @@ end
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 local ms = math.floor(now / 1000)
-local cur = redis.call('GET', lock) or ''
-local f = redis.call('GET', fence) or ''
+local lockvalue = redis.call('GET', lock) or ''
+local fencevalue = redis.call('GET', fence) or ''
 
 local held, live = {}, 0
-if cur == '#shares' then
+if lockvalue == '#shares' then
   local after = string.format('(%.0f', ms)
   live = redis.call('ZCOUNT', shares, after, '+inf')
   for _, who in ipairs(redis.call('ZRANGEBYSCORE', shares, after, '+inf', 'LIMIT', 0, limit)) do
@@ -77,9 +77,9 @@ while index ~= '' do
 end
 
 local left, fenceleft = redis.call('PTTL', lock), redis.call('PTTL', fence)
-if string.sub(cur, -5) == ':kept' then
+if string.sub(lockvalue, -5) == ':kept' then
   local longer, token = string.match(redis.call('HGET', claims, '#f') or '', '^(%d+) (%d+)$')
-  if token and token == string.match(cur, ':(%d+):kept$') then fenceleft = left + longer end
+  if token and token == string.match(lockvalue, ':(%d+):kept$') then fenceleft = left + longer end
 end
 
-return {now, cur, left, f, fenceleft, live, held, waiting, waits, notices}
+return {now, lockvalue, left, fencevalue, fenceleft, live, held, waiting, waits, notices}
