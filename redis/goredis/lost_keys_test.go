@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 )
 
 // An eviction or a DEL may take only some keys. After the loss of any set of a lock's
@@ -43,6 +44,26 @@ func TestWaitersSurviveTheLossOfAnyKeys(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+// The set of shares still lists a claim whose record was lost, and that has since become a waiter.
+func TestAShareWithoutItsRecordFreesNoUnits(t *testing.T) {
+	t.Parallel()
+	k := newScriptedKey(t)
+	forgotten := sizedClaim{"forgotten", 1, 2}
+	k.acquire(forgotten)
+	k.delete("claims")
+	k.now = k.now.Add(40 * time.Minute)
+	k.acquire(sizedClaim{"first", 1, 2})
+	k.acquire(sizedClaim{"second", 1, 2})
+	k.acquire(forgotten)
+	k.now = k.now.Add(40 * time.Minute) // only the old share has expired
+	if _, granted := k.acquire(sizedClaim{"third", 1, 2}); granted {
+		t.Error("got a third holder, want at most two")
+	}
+	if reply, granted := k.acquire(forgotten); granted || reply[2] != int64(1) {
+		t.Errorf("got %v, want the waiter to keep the first place", reply)
 	}
 }
 

@@ -6,5 +6,6 @@ func redisLostKeyMutants() []mutant {
 	}
 	return []mutant{
 		in("a waiter does not join the queue again", "wait.lua", "if not index then", "if not waiting then", "TestWaitersSurviveTheLossOfAnyKeys"),
+		in("a waiter counts as an expired share", "expire.lua", "if not requeued then", "if true then", "TestAShareWithoutItsRecordFreesNoUnits"),
 	}
 }
