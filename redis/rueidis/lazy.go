@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/redis/rueidis"
@@ -30,6 +31,7 @@ import (
 // [driver.ErrClosed].
 func Dial(option rueidis.ClientOption) (_ redis.Node, hangUp func()) {
 	option.DisableCache = true
+	option.InitAddress = slices.Clone(option.InitAddress) // it is read at the first request
 	l := &lazy{option: option}
 	return newNode(l.get), func() { l.Close() }
 }
