@@ -81,8 +81,8 @@ func forEachRefusal(t *testing.T, f func(t *testing.T, s *testserver.Redis, code
 
 // pipeliningNode returns a node whose pooled connection sends UNSUBSCRIBE when it is returned. A
 // blocking command with a cancellable context has that effect.
-func pipeliningNode(t *testing.T, s *testserver.Redis) redis.Node {
-	c := connect(t, s.Addr)
+func pipeliningNode(t *testing.T, s *testserver.Redis, options ...func(*rueidis.ClientOption)) redis.Node {
+	c := connect(t, s.Addr, options...)
 	if err := c.Do(t.Context(), c.B().Blpop().Key("jobs").Timeout(0.01).Build()).Error(); !rueidis.IsRedisNil(err) {
 		t.Fatal(err)
 	}
@@ -97,6 +97,16 @@ func pin(t *testing.T, node redis.Node) redis.Conn {
 	return conn
 }
 
+func subscribe(t *testing.T, node redis.Node) (sub redis.Subscription) {
+	polltest.RetryIfSlow(t, "Subscribe", time.Second, func() (err error) {
+		if sub, err = node.Subscribe(t.Context(), "", "pawl:wake:test"); err == nil {
+			_, err = sub.Receive(t.Context())
+		}
+		return err
+	})
+	return sub
+}
+
 func wantWorkingPool(t *testing.T, node redis.Node) {
 	conn := pin(t, node)
 	defer conn.Close()
@@ -107,14 +117,7 @@ func wantWorkingPool(t *testing.T, node redis.Node) {
 
 func TestARefusedPingFailsAnUnsubscribe(t *testing.T) {
 	forEachRefusal(t, func(t *testing.T, s *testserver.Redis, code string) {
-		var sub redis.Subscription
-		node := adapter.NewNode(connect(t, s.Addr))
-		polltest.RetryIfSlow(t, "Subscribe", time.Second, func() (err error) {
-			if sub, err = node.Subscribe(t.Context(), "", "pawl:wake:test"); err == nil {
-				_, err = sub.Receive(t.Context())
-			}
-			return err
-		})
+		sub := subscribe(t, adapter.NewNode(connect(t, s.Addr)))
 		defer sub.Close()
 		defer refusePing(t, s, code)()
 		if err := sub.Unsubscribe(t.Context(), "pawl:wake:test"); err != nil {
@@ -192,5 +195,47 @@ func TestALateConnectionIsNotReturnedToAFullDisk(t *testing.T) {
 		dialGate.Unlock()
 		repair()
 		wantWorkingPool(t, node)
+	})
+}
+
+// withoutPing adds a user who may do everything but PING, and returns the option that logs it in.
+func withoutPing(s *testserver.Redis) func(*rueidis.ClientOption) {
+	s.Do("ACL", "SETUSER", "mute", "on", ">secret", "~*", "&*", "+@all", "-ping")
+	return func(o *rueidis.ClientOption) { o.Username, o.Password = "mute", "secret" }
+}
+
+func TestAUserWithoutPingSurvivesABusyServer(t *testing.T) {
+	inOwnProcess(t, func() {
+		s := testserver.StartRedis(t, testserver.RedisOptions{})
+		sub := subscribe(t, adapter.NewNode(connect(t, s.Addr, withoutPing(s))))
+		defer sub.Close()
+		node := pipeliningNode(t, s, withoutPing(s))
+		conn, repair := pin(t, node), refusePing(t, s, "BUSY")
+		if _, err := conn.Wait(t.Context(), 0, time.Second); err == nil {
+			t.Error("WAIT: got a reply, want BUSY")
+		}
+		conn.Close()
+		if err := sub.Unsubscribe(t.Context(), "pawl:wake:test"); err != nil {
+			t.Fatal(err)
+		}
+		if m, err := sub.Receive(t.Context()); err == nil {
+			t.Errorf("got %+v, want that the subscription fails", m)
+		}
+		repair()
+		wantWorkingPool(t, node)
+	})
+}
+
+func TestAUserWithoutPingKeepsItsSubscription(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	node := adapter.NewNode(connect(t, s.Addr, withoutPing(s)))
+	polltest.RetryIfSlow(t, "Unsubscribe", time.Second, func() error {
+		sub := subscribe(t, node)
+		defer sub.Close()
+		if err := sub.Unsubscribe(t.Context(), "pawl:wake:test"); err != nil {
+			return err
+		}
+		_, err := sub.Receive(t.Context())
+		return err
 	})
 }
