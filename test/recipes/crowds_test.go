@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sync/singleflight"
-
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
@@ -23,81 +21,6 @@ func inMemory(t *testing.T) *pawl.Client {
 	}
 	t.Cleanup(func() { client.Close() })
 	return client
-}
-
-type Cache = *slowCache
-
-// A slowCache takes a second for a read, and ten for a computation.
-type slowCache struct{ computed atomic.Int32 }
-
-func (c *slowCache) Get(context.Context, string) (string, bool) {
-	time.Sleep(time.Second)
-	if c.computed.Load() == 0 {
-		return "", false
-	}
-	return "value", true
-}
-
-func (c *slowCache) ComputeAndStore(ctx context.Context, _ string) (string, error) {
-	time.Sleep(10 * time.Second)
-	c.computed.Add(1)
-	return "value", ctx.Err()
-}
-
-var flights singleflight.Group // golang.org/x/sync/singleflight
-
-func cached(ctx context.Context, client *pawl.Client, cache Cache, key string) (string, error) {
-	if value, ok := cache.Get(ctx, key); ok {
-		return value, nil
-	}
-	flight := flights.DoChan(key, func() (value any, err error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Minute) // it outlives the first caller
-		defer cancel()
-		defer context.AfterFunc(ctx, func() { flights.Forget(key) })() // later callers must not join a hung computation
-		lock := client.With(pawl.Options{Wait: time.Minute, MaxHold: 5 * time.Minute}).Mutex("cache/" + key)
-		err = lock.Do(ctx, func(ctx context.Context, _ *pawl.Lease) (err error) {
-			var ok bool
-			if value, ok = cache.Get(ctx, key); !ok {
-				value, err = cache.ComputeAndStore(ctx, key)
-			}
-			return err
-		})
-		return value, err
-	})
-	select {
-	case result := <-flight:
-		value, _ := result.Val.(string)
-		return value, result.Err
-	case <-ctx.Done():
-		return "", context.Cause(ctx)
-	}
-}
-
-func TestACacheValueIsComputedOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		client, cache, began := inMemory(t), new(slowCache), time.Now()
-		impatient, cancel := context.WithTimeout(t.Context(), 3*time.Second)
-		defer cancel()
-		if _, err := cached(impatient, client, cache, "k"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("the first caller: got %v, want its timeout", err)
-		}
-		var callers sync.WaitGroup
-		for range 2 {
-			for range 20 {
-				callers.Go(func() {
-					if value, err := cached(t.Context(), client, cache, "k"); value != "value" || err != nil {
-						t.Errorf("got %q and %v, want the value", value, err)
-					}
-				})
-			}
-			time.Sleep(2 * time.Second)
-			flights.Forget("k") // the next callers stand for another process
-		}
-		callers.Wait()
-		if n, took := cache.computed.Load(), time.Since(began); n != 1 || took != 13*time.Second {
-			t.Errorf("got %d computations in %v, want 1 in 13s", n, took)
-		}
-	})
 }
 
 func capped(ctx context.Context, client *pawl.Client, work func(context.Context, *pawl.Lease) error) error {

@@ -22,6 +22,7 @@ func TestTheCodeInTheDocumentsIsTested(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	tests.WriteString(flat(read(t, repo, "examples/cache/cache.go"))) // its tests are beside it
 	adapters, err := filepath.Glob(filepath.Join(repo, "adapters/*/*lock.go"))
 	if err != nil {
 		t.Fatal(err)

@@ -1,0 +1,10 @@
+module github.com/pawlock/pawl/examples/cache
+
+go 1.26.0
+
+require (
+	github.com/pawlock/pawl v0.0.0-20270102184012-3ba09f51221b
+	golang.org/x/sync v0.25.0
+)
+
+replace github.com/pawlock/pawl => ../..
