@@ -35,6 +35,8 @@ var makers = map[string]func(t testing.TB, addrs []string) *peer{
 	"redislock": newRedislock,
 	"by hand":   newByHand,
 
+	quarantinedPawl: newQuarantinedPawl,
+
 	"pawl on rueidis":    func(t testing.TB, a []string) *peer { return newPawlOn(t, rueidis.New(rueidisClient(t, a[0]))) },
 	"redsync on rueidis": func(t testing.TB, a []string) *peer { return newRedsyncOnRueidis(t, a[0]) },
 	"rueidislock":        func(t testing.TB, a []string) *peer { return newRueidislock(t, a[0], "rueidislock", false) },

@@ -12,6 +12,7 @@ import (
 	"github.com/bsm/redislock"
 	goredis "github.com/redis/go-redis/v9"
 
+	pawlredis "github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
@@ -53,6 +54,22 @@ func TestOneKey(t *testing.T) {
 // newPawlOnOne is the client of pawl on one server, with default options.
 func newPawlOnOne(t testing.TB, addrs []string) *peer {
 	return newPawlOn(t, adapter.New(clients(t, addrs, false)[0]))
+}
+
+const quarantinedPawl = "pawl-quarantine"
+
+// quarantineOptions must match quarantineMs in throughput.mjs.
+func quarantineOptions() *pawlredis.Options {
+	return &pawlredis.Options{Quarantine: &pawlredis.Quarantine{MaxTTL: time.Minute}}
+}
+
+// newQuarantinedPawl is like newPawlOnOne, with a quarantine.
+func newQuarantinedPawl(t testing.TB, addrs []string) *peer {
+	b, err := pawlredis.New(adapter.NewNode(clients(t, addrs, false)[0]), quarantineOptions())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return newPawlOn(t, b)
 }
 
 // newRedislock is bsm/redislock, which asks again after 5 ms: it has no default,

@@ -18,24 +18,52 @@ import (
 	"testing"
 	"time"
 	"unsafe"
+
+	pawlredis "github.com/pawlock/pawl/redis"
+	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
 var installed = flag.String("installed", "", "the absolute path of the folder in which make bench-throughput has put the CLI and the packages")
 
 // A language is one way to use pawl, and the library that it is compared with.
 type language struct {
-	name, peer string
-	command    func(t testing.TB, library, addr, callers string) *exec.Cmd // of a loadProcess
+	name, pawl, peer string                                                      // pawl and peer are the libraries for command
+	command          func(t testing.TB, library, addr, callers string) *exec.Cmd // of a loadProcess
 }
 
 var languages = []language{
-	{"Go", "redislock", func(t testing.TB, library, addr, callers string) *exec.Cmd {
-		return memberCommand(t, "TestNewKeysMember", library, []string{addr}, "-goroutines="+callers)
-	}},
-	{"ioredis", "node-redlock", loadScript("node", "throughput.mjs", "ioredis")},
-	{"Node", "node-redlock", loadScript("node", "throughput.mjs", "url")},
-	{"asyncio", "redis-py", loadScript("/usr/bin/python3", "throughput.py", "asyncio")},
-	{"threads", "redis-py", loadScript("/usr/bin/python3", "throughput.py", "threads")},
+	{"Go", "pawl", "redislock", loadGo},
+	{"Go,quarantine", quarantinedPawl, "redislock", loadGo},
+	{"ioredis", "pawl", "node-redlock", loadScript("node", "throughput.mjs", "ioredis")},
+	{"ioredis,quarantine", quarantinedPawl, "node-redlock", loadScript("node", "throughput.mjs", "ioredis")},
+	{"Node", "pawl", "node-redlock", loadScript("node", "throughput.mjs", "url")},
+	{"asyncio", "pawl", "redis-py", loadScript("/usr/bin/python3", "throughput.py", "asyncio")},
+	{"threads", "pawl", "redis-py", loadScript("/usr/bin/python3", "throughput.py", "threads")},
+}
+
+// startRedis starts a server on which l can lock immediately.
+func (l language) startRedis(t testing.TB) *servers {
+	redis := newServers(t, 1)
+	if l.pawl == quarantinedPawl {
+		node := adapter.NewNode(clients(t, redis.addrs(), false)[0])
+		if err := pawlredis.Bootstrap(t.Context(), node, quarantineOptions()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return redis
+}
+
+// checkQuarantine checks that the warm-up has used a quarantine if l has one, and only then. With a
+// quarantine, a lock's fence key names the server process between its two colons.
+func (l language) checkQuarantine(t testing.TB, redis *servers) {
+	fence, _ := redis.all[0].Do("GET", "pawl.fence:{lock:order/1}").(string)
+	if want := l.pawl == quarantinedPawl; fence == "" || strings.Contains(fence, "::") == want {
+		t.Fatalf("got the fence %q, want that of a grant with quarantine = %t", fence, want)
+	}
+}
+
+func loadGo(t testing.TB, library, addr, callers string) *exec.Cmd {
+	return memberCommand(t, "TestNewKeysMember", library, []string{addr}, "-goroutines="+callers)
 }
 
 func loadScript(program string, args ...string) func(testing.TB, string, string, string) *exec.Cmd {
@@ -60,12 +88,13 @@ func TestThroughput(t *testing.T) {
 		for _, network := range []string{"loopback", delay.String()} {
 			for _, callers := range []string{"1", "64"} {
 				t.Run(l.name+"/"+callers+"/"+network, func(t *testing.T) {
-					redis := newServers(t, 1)
+					redis := l.startRedis(t)
 					addrs := redis.addrs()
 					if network != "loopback" {
 						addrs = delayed(t, addrs)
 					}
-					ours := startLoad(t, redis, l.command(t, "pawl", addrs[0], callers), warmUp)
+					ours := startLoad(t, redis, l.command(t, l.pawl, addrs[0], callers), warmUp)
+					l.checkQuarantine(t, redis)
 					theirs := startLoad(t, redis, l.command(t, l.peer, addrs[0], callers), warmUp)
 					row := []any{l.name, l.peer, callers, network, alternate(ours, theirs)}
 					peers := theirs.cells()
@@ -90,14 +119,15 @@ func TestContention(t *testing.T) {
 		"client", "peer", "ratio (range)", "locks a second", "longest wait")
 	for _, l := range languages {
 		t.Run(l.name, func(t *testing.T) {
-			redis := newServers(t, 1)
+			redis := l.startRedis(t)
 			addr := delayed(t, redis.addrs())[0]
 			var groups [2][]*loadProcess
-			for i, library := range []string{"pawl", l.peer} {
+			for i, library := range []string{l.pawl, l.peer} {
 				for range processes {
 					groups[i] = append(groups[i], startLoad(t, redis, l.command(t, library, addr, "2"), 1))
 				}
 			}
+			l.checkQuarantine(t, redis)
 			var rates, waits [2][]float64
 			var ratios []float64
 			for round := range 3 {

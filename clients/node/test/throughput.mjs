@@ -1,4 +1,4 @@
-// A load process of make bench-throughput: throughput.mjs ioredis|url pawl|node-redlock REDIS-URL CALLERS.
+// A load process of make bench-throughput: throughput.mjs ioredis|url pawl|pawl-quarantine|node-redlock REDIS-URL CALLERS.
 // For each line of its input, it locks new keys for that many milliseconds, and prints the number of locks.
 // If the line also has a key, it holds that key for 1 ms each time, and prints the longest wait too.
 import { performance } from "node:perf_hooks";
@@ -7,7 +7,7 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
 const [mode, library, url, callers] = process.argv.slice(2);
-const acquire = await (library === "pawl" ? openPawl() : openRedlock());
+const acquire = await (library === "node-redlock" ? openRedlock() : openPawl());
 let [locks, longestWait] = [0, 0];
 
 for await (const line of createInterface({ input: process.stdin })) {
@@ -37,7 +37,8 @@ async function competeUntil(end, key) {
 
 async function openPawl() {
   const { Client } = await import("pawlock");
-  const client = new Client(mode === "url" ? url : new (await import("ioredis")).default(url));
+  const options = library === "pawl-quarantine" ? { quarantineMs: 60_000 } : {};
+  const client = new Client(mode === "url" ? url : new (await import("ioredis")).default(url), options);
   return (key) => client.mutex(key).acquire();
 }
 
