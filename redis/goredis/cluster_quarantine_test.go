@@ -65,6 +65,10 @@ func TestOnlyOnClusterEnforcesAQuarantineOnACluster(t *testing.T) {
 	expect(tagged(ignored), nil, "OnCluster", "note quarantine")
 	expect(tagged(enforced), driver.ErrRefused, "Bootstrap", "risk quarantine")
 
+	// These clients bypass the quarantine that has now begun.
+	expect(tagged(ignored), nil, "OnCluster", "risk quarantine")
+	expect(tagged(nil), nil, "OnCluster", "risk quarantine", "risk restart")
+
 	if err := redis.Bootstrap(t.Context(), node, tagged(ignored)); !errors.Is(err, driver.ErrUnsupported) {
 		t.Errorf("Bootstrap without OnCluster: got %v, want ErrUnsupported", err)
 	}

@@ -30,7 +30,7 @@ func (e *exam) replicas(s *server) {
 	case required >= n:
 		e.Found(redisReplicas, doctor.Warn, s.name, e.replicaAdvice(n), "min-replicas-to-write requires every replica: if one fails, the server rejects all locks")
 	case e.sharded():
-		e.Found(redisReplicas, doctor.Pass, s.name, "", "%s; a master that is cut off stops granting locks after cluster-node-timeout", count)
+		e.Found(redisReplicas, doctor.Pass, s.name, "", "%s; a master that is cut off from most masters stops granting locks within 1.5 times cluster-node-timeout", count)
 	case required == 0:
 		e.Found(redisReplicas, doctor.Warn, s.name, e.replicaAdvice(n), "%s; a master that loses its replicas continues to grant the same locks as its successor", count)
 	case s.config == nil && required < half(n):
