@@ -99,6 +99,15 @@ func TestPostgres(t *testing.T) {
 	o.run(expect(t, examine(t, url), "SQL-FLUSH", doctor.Warn))
 	expect(t, examine(t, url), "SQL-FLUSH", doctor.Pass)
 
+	if f := of(r, "SQL-TABLES"); strings.Contains(f.What, "lock tables") {
+		t.Errorf("one lock table: got %+v, want no note", f)
+	}
+	o.run("CREATE SCHEMA tenant, then CREATE TABLE tenant.pawl_lock (LIKE pawl_lock)")
+	const note = "2 lock tables: this URL uses public.pawl_lock, and does not exclude clients that use another, such as tenant.pawl_lock"
+	if f := of(examine(t, url), "SQL-TABLES"); f.Status != doctor.Pass || !strings.Contains(f.What, note) {
+		t.Errorf("two lock tables: got %+v, want a pass with %q", f, note)
+	}
+
 	o.run("CREATE ROLE locker LOGIN")
 	locker := "postgres://locker@" + addr + "/postgres"
 	o.run("GRANT SELECT ON pawl_lock TO locker")
