@@ -28,7 +28,8 @@ type URL struct {
 	// Dial, if set, connects to a server. The opener adds TLS.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
-	opener Opener
+	opener  Opener
+	warning string
 }
 
 // Open returns the backend for u. The backend connects lazily, so an unreachable server causes an
@@ -40,6 +41,11 @@ func (u *URL) Open() (driver.Backend, error) {
 	}
 	return u.opener.Open(u)
 }
+
+// Warning describes a probable mistake that [Parse] has accepted, such as a second ? in place of an &.
+// It returns "" if there is none. The text quotes no value from the URL. The function [Open] logs it,
+// but [URL.Open] leaves that to you.
+func (u *URL) Warning() string { return u.warning }
 
 // Kind returns the description of the URL's scheme.
 func (u *URL) Kind() Scheme {
