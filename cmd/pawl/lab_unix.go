@@ -28,6 +28,8 @@ func (p *program) labCommand() *cobra.Command {
 		Use:    labClient,
 		Short:  "Run as a client process of a scenario",
 		Hidden: true,
+
+		PersistentPreRun: skipConfiguration,
 		RunE: func(_ *cobra.Command, args []string) error {
 			if err := lab.RunClient(args); err != nil {
 				return fail(exitInternal, "%v", err)

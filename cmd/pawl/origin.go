@@ -18,7 +18,7 @@ func (p *program) withOrigins(f *failure) string {
 	}
 	for _, s := range config.Settings() {
 		v, set := p.values[s]
-		if typed := v.from == "--"+string(s); !set || typed || !p.concerns(f, s) {
+		if !set || p.wasTyped(s) || !p.concerns(f, s) {
 			continue
 		}
 		if origin := v.origin(s); !strings.HasPrefix(f.text, origin) {

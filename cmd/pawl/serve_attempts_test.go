@@ -14,8 +14,12 @@ import (
 // Redis has no limit of its own, so only the flag can leave a try without a turn.
 func TestTheFlagLimitsTheAttemptsOfAServer(t *testing.T) {
 	t.Parallel()
+	expectOneAttemptAtATime(t, "--concurrent-attempts", "1")
+}
+
+func expectOneAttemptAtATime(t *testing.T, flags ...string) {
 	redis, store := startRedis(t)
-	_, url := startServer(t, store, "--concurrent-attempts", "1")
+	_, url := startServer(t, store, flags...)
 	redis.Stop()
 	polltest.Until(t, "a try that got no turn", func() bool {
 		var tries sync.WaitGroup

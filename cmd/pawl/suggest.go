@@ -19,13 +19,13 @@ func (p *program) suggest(command, key string, flags ...string) string {
 // would look at another store. They have no password, and no --password-command, which may
 // have one.
 func (p *program) storeFlags() (flags []string) {
-	if p.values == nil || p.values["url"].from == "--url" { // before the settings are read, all is typed
+	if p.values == nil || p.wasTyped("url") { // before the settings are read, all is typed
 		for _, raw := range p.urls {
 			flags = append(flags, "--url", p.withoutPassword(raw))
 		}
 	}
 	passwordFile := ""
-	if p.values == nil || p.values["password-file"].from == "--password-file" {
+	if p.values == nil || p.wasTyped("password-file") {
 		passwordFile = p.passwordFile
 	}
 	for _, flag := range [][2]string{{"--config", p.configFile}, {"--profile", p.profile}, {"--password-file", passwordFile}} {
