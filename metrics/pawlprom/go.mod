@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/metrics/pawlprom
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270102184012-3ba09f51221b
+	github.com/pawlock/pawl v0.0.0-20270103024902-7c71d46a56b9
 	github.com/prometheus/client_golang v1.25.0
 )
 
