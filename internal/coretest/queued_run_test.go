@@ -48,8 +48,8 @@ func TestOneQueuedRunCoversAllTriggers(t *testing.T) {
 
 // trigger is the recipe in docs/guides/recipes.md.
 func trigger(ctx context.Context, client *pawl.Client, work func(context.Context) error) error {
-	next, err := client.Mutex("sync/next").TryAcquire(ctx)
 	var held *pawl.HeldError
+	next, err := client.Mutex("sync/next").TryAcquire(ctx)
 	if errors.As(err, &held) && held.Holder.ID != "" {
 		return nil // the queued run has not started, so it will see this change
 	} else if err != nil {
