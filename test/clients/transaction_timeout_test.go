@@ -15,11 +15,17 @@ import (
 )
 
 // After this, a write to counter hangs until PostgreSQL ends its session. It ignores cancel requests.
+//
+// If a cancel request and the timeout arrive together, PostgreSQL raises the cancellation, and leaves
+// the timeout pending until the next interrupt. pg_log_backend_memory_contexts is a harmless one.
 const hangingWrites = `
 CREATE SEQUENCE hung;
 CREATE FUNCTION hang() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
 	PERFORM pg_advisory_xact_lock(1), nextval('hung');
-	LOOP BEGIN PERFORM pg_sleep(3600); EXCEPTION WHEN query_canceled THEN END; END LOOP;
+	LOOP BEGIN
+		PERFORM pg_log_backend_memory_contexts(pg_backend_pid());
+		PERFORM pg_sleep(3600);
+	EXCEPTION WHEN query_canceled THEN END; END LOOP;
 END $$;
 CREATE TRIGGER hang AFTER INSERT OR UPDATE ON counter FOR EACH ROW EXECUTE FUNCTION hang()`
 
