@@ -222,8 +222,11 @@ func TestMariaDB(t *testing.T) {
 
 	o.run("SET GLOBAL read_only = ON")
 	expect(t, examine(t, url), "SQL-ROLE", doctor.Fail)
-	o.run("SET GLOBAL max_connections = 10")
-	for range 8 {
+	o.run("SET GLOBAL read_only = OFF") // or each exam reconnects in search of a primary
+
+	// The server counts a closed connection until its thread has ended, so leave room for those.
+	o.run("SET GLOBAL max_connections = 50")
+	for range 38 { // 80 % with the replica and the doctor
 		conn, err := o.db.Conn(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -231,6 +234,7 @@ func TestMariaDB(t *testing.T) {
 		defer conn.Close()
 	}
 	o.run(expect(t, examine(t, url), "SQL-CONNECTIONS", doctor.Warn))
+	expect(t, examine(t, url), "SQL-CONNECTIONS", doctor.Pass)
 }
 
 func TestSQLite(t *testing.T) {
