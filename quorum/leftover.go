@@ -18,13 +18,17 @@ import (
 
 // awaitLateVotes waits while healthy nodes that have not responded could show that the key was free.
 // It uses only half of the remaining time, so that the caller gets ErrHeld even if they have frozen.
-func (h *attempt) awaitLateVotes(ctx context.Context, l call) {
+// It skips a node that had already been silent for that long when the attempt began. Otherwise, tries
+// that share a deadline would each halve the remaining time, until one of them timed out.
+func (h *attempt) awaitLateVotes(ctx context.Context, l call, began time.Duration) {
 	b := h.quorum
+	limit := time.Until(l.deadline) / 2
 	failing := make([]bool, len(b.nodes))
 	for i, s := range b.nodes {
 		_, failing[i] = s.health(b.now())
+		failing[i] = failing[i] || s.silentSince(began-limit)
 	}
-	_ = h.wait(ctx, time.Until(l.deadline)/2, func() bool {
+	_ = h.wait(ctx, limit, func() bool {
 		granted, awaited := h.grantedVotes(), 0
 		for i := range b.nodes {
 			if h.attempt.Vote(i) == ballot.Silent && !failing[i] {
