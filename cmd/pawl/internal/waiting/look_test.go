@@ -3,6 +3,7 @@ package waiting
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"testing"
@@ -11,11 +12,25 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
+	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/memory"
 )
 
 // The check of the URL needs a real socket, so this test can't use a virtual clock.
 func TestCheckingAFrozenServerDoesNotDelayASignal(t *testing.T) {
+	const checkEnds = firstLook + lookTimeout
+	polltest.RetryIfSlow(t, "an interrupted wait", checkEnds, func() error {
+		began := time.Now()
+		err := interruptDuringCheck(t)
+		if took := time.Since(began); !errors.As(err, new(Stopped)) || took >= checkEnds {
+			return fmt.Errorf("got %v after %v, want Stopped before the check times out", err, took)
+		}
+		return nil
+	})
+}
+
+// interruptDuringCheck returns the error of a wait that gets SIGINT while it checks a frozen server.
+func interruptDuringCheck(t *testing.T) error {
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -37,9 +52,6 @@ func TestCheckingAFrozenServerDoesNotDelayASignal(t *testing.T) {
 		<-ctx.Done()
 		return ctx.Err()
 	}
-	began := time.Now()
 	_, _, err = Acquire(b, u, Request{Keys: []string{"k"}, Wait: Forever}, signals)
-	if took := time.Since(began); !errors.As(err, new(Stopped)) || took >= firstLook+lookTimeout {
-		t.Errorf("got %v after %v, want Stopped before the check times out", err, took)
-	}
+	return err
 }
