@@ -23,15 +23,15 @@ import (
 func (h *attempt) awaitLateVotes(ctx context.Context, l call, began time.Duration) {
 	b := h.quorum
 	limit := time.Until(l.deadline) / 2
-	failing := make([]bool, len(b.nodes))
+	skipped := make([]bool, len(b.nodes))
 	for i, s := range b.nodes {
-		_, failing[i] = s.health(b.now())
-		failing[i] = failing[i] || s.silentSince(began-limit)
+		_, failing := s.health(b.now())
+		skipped[i] = failing || s.silentSince(began-limit)
 	}
 	_ = h.wait(ctx, limit, func() bool {
 		granted, awaited := h.grantedVotes(), 0
 		for i := range b.nodes {
-			if h.attempt.Vote(i) == ballot.Silent && !failing[i] {
+			if h.attempt.Vote(i) == ballot.Silent && !skipped[i] {
 				awaited++
 			}
 		}
