@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawlock/pawl v0.0.0-20270103024902-7c71d46a56b9
+	github.com/pawlock/pawl v0.0.0-20270103054026-7ef0d01bc198
 )
 
 replace github.com/pawlock/pawl => ..
