@@ -14,5 +14,6 @@ func packageJobMutants() []mutant {
 		in("Node skips a blocked job", node+"protocol.ts", "new BlockedError(why)", "new LockHeldError(why)", blocked+"node"),
 		in("a resumed job ignores a late retry", python+"_client.py", "once=once,", "", "TestOnePythonModule/test_mistakes"),
 		in("shared work joins a trace", node+"background.ts", "=== true) return run", "=== false) return run", "TestTheNodePackage/background.test.mjs"),
+		in("pings join a waiter's trace", node+"redis/wakeups.ts", `import { inBackground } from "../background.js";`, "const inBackground = <T>(start: () => T): T => start();", "TestTheNodePackage/background.test.mjs"),
 	}
 }

@@ -6,6 +6,8 @@ type Run = <T>(start: () => T) => T;
 /**
  * Calls start in the async context of this package's import. Use it for work that outlasts a call and its lease, or a
  * tracer keeps adding that work to the caller's trace. Datadog sends a trace only when all its child processes have exited.
+ *
+ * Never connect to Redis in it: the application's credentials provider may read the caller's context.
  */
 export const inBackground: Run = captureContext();
 

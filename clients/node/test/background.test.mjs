@@ -31,17 +31,17 @@ test("the private server and its connection start outside the caller's trace, an
   assert.deepEqual({ spawns, connects }, { spawns: [undefined], connects: [undefined] });
 });
 
-test("a Redis connection opens outside the caller's trace, and the request stays inside", async (t) => {
+test("a Redis connection opens in the caller's context, which its credentials may need", async (t) => {
   const connection = { opened: Promise.resolve(), send: () => Promise.reject(new Error("NOPERM no scripts")), close() {} };
   const library = { dial: () => connection, checkDatabase() {} };
   const [dials, sends] = [tracesOf(t, library, "dial"), tracesOf(t, connection, "send")];
   const store = new RedisStore(library, { prefix: "lock:" });
   t.after(() => store.close());
   await assert.rejects(trace.run("request", () => store.lock(undefined, { key: "k", timeoutMs: 60_000, contact: {} })), /NOPERM/);
-  assert.deepEqual({ dials, sends }, { dials: [undefined], sends: ["request"] });
+  assert.deepEqual({ dials, sends }, { dials: ["request"], sends: ["request"] });
 });
 
-test("the subscriber connects and pings outside the first waiter's trace", async (t) => {
+test("the subscriber connects in the first waiter's context, and pings outside it", async (t) => {
   const alarm = new Alarm();
   const subscriber = { opened: Promise.resolve(), async subscribe() {}, ping: async () => alarm.ringWithin(0), close() {} };
   const library = { dialSubscriber: () => subscriber };
@@ -50,16 +50,16 @@ test("the subscriber connects and pings outside the first waiter's trace", async
   await trace.run("request", () => wakeups.wait(new Alarm(), held, 100));
   await wakeups.wait(alarm, held, 60_000);
   wakeups.close();
-  assert.deepEqual({ dials, pings: [...new Set(pings)] }, { dials: [undefined], pings: [undefined] });
+  assert.deepEqual({ dials, pings: [...new Set(pings)] }, { dials: ["request"], pings: [undefined] });
 });
 
-test("late withdrawals don't prolong the trace of a failed acquire", async (t) => {
+test("late withdrawals keep the caller's context, because they may have to connect", async (t) => {
   const s = stage(t, { retryMs: 0 });
   const withdrawals = tracesOf(t, HttpStore.prototype, "withdraw");
   s.status = 502;
   await assert.rejects(trace.run("request", () => s.client.mutex("k", { waitMs: 0 }).acquire()), UnavailableError);
   await s.pass(60_000);
-  assert.deepEqual(withdrawals, [undefined, undefined]);
+  assert.deepEqual(withdrawals, ["request", "request"]);
 });
 
 test("a span that background work enters does not reach later work", () => {

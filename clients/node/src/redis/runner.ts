@@ -1,5 +1,4 @@
 // Runs scripts, and replaces connections that fail. See redis/request.go.
-import { inBackground } from "../background.js";
 import { UnavailableError } from "../errors.js";
 import { LoginError } from "../protocol.js";
 import { now } from "../timers.js";
@@ -38,7 +37,7 @@ export class Runner {
     try {
       const last = this.#link;
       if (last?.ended && (last.opened || now() - last.dialledAt > REDIAL_PAUSE)) this.#link = undefined;
-      const link = (this.#link ??= inBackground(() => this.#dial(last)));
+      const link = (this.#link ??= this.#dial(last));
       if (request.op !== "acquire" && this.#unwatched && !this.#unwatched.ended) return this.#unwatched;
       await inTime(request, link.settled, request.op === "renew" ? this.#library.dialTurns : 1);
       if (link.ended) throw link.ended;

@@ -1,5 +1,6 @@
 // What an application's Redis client and its settings can do to locks. test/clients starts the servers.
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { Buffer } from "node:buffer";
 import { readFileSync } from "node:fs";
 import process, { env } from "node:process";
@@ -176,6 +177,20 @@ test("a wrong password names the cause and the address, and never the password",
   assert.doesNotMatch(inspect([error, client], { depth: 9, showHidden: true }), /hunter2/);
   assert.equal(await command(admin, "DBSIZE"), 0); // The default user could have taken the lock.
   await cycle(clientOf(t, target(`redis://ann:right@${env.REDIS}`)));
+});
+
+test("credentials can come from the caller's async context", async (t) => {
+  await command(admin, "ACL", "SETUSER", "tenant", "on", ">right", "~*", "&*", "+@all");
+  const request = new AsyncLocalStorage();
+  const credentialsProvider = { type: "async-credentials-provider", credentials: async () => ({ username: "tenant", password: request.getStore() }) };
+  const hasProviders = Boolean(library.createSentinel); // node-redis 5 and later
+  const redis = target(url, hasProviders ? { credentialsProvider } : { username: "tenant" });
+  if (!hasProviders) Object.defineProperty(redis.options, "password", { get: () => request.getStore(), enumerable: true });
+  const client = clientOf(t, redis);
+  const lease = await request.run("right", () => client.mutex("k", LONG).acquire());
+  const waiter = request.run("right", () => cycle(client));
+  await until(async () => / sub=1 .* user=tenant /.test(await command(admin, "CLIENT", "LIST")));
+  await Promise.all([lease.release(), waiter]);
 });
 
 test("a wrong address fails, even without a wait limit", async (t) => {
