@@ -2,8 +2,11 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import childProcess, { execFileSync } from "node:child_process";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { Socket } from "node:net";
-import { execPath } from "node:process";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import process, { execPath } from "node:process";
 import { test } from "node:test";
 
 import { Client, UnavailableError } from "pawlock";
@@ -29,6 +32,18 @@ test("the private server and its connection start outside the caller's trace, an
   t.after(() => client.close());
   assert.equal(await trace.run("request", () => client.mutex("k").run(() => trace.getStore())), "request");
   assert.deepEqual({ spawns, connects }, { spawns: [undefined], connects: [undefined] });
+});
+
+test("a warning of the private server is emitted in the caller's context", async (t) => {
+  const program = join(mkdtempSync(join(tmpdir(), "pawl-")), "pawl");
+  t.after(() => rmSync(join(program, ".."), { recursive: true }));
+  writeFileSync(program, '#!/bin/sh\necho careful >&2\nexec pawl "$@"\n', { mode: 0o755 });
+  const warnings = [];
+  t.mock.method(process, "emitWarning", (message) => warnings.push([message, trace.getStore()]));
+  const client = new Client("mem://", { program });
+  t.after(() => client.close());
+  for (const request of ["first", "second"]) await trace.run(request, () => client.mutex("k").run(() => {}));
+  assert.deepEqual(warnings, [["careful", "first"]]);
 });
 
 test("a Redis connection opens in the caller's context, which its credentials may need", async (t) => {
