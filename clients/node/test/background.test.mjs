@@ -34,7 +34,13 @@ test("the private server and its connection start outside the caller's trace, an
   assert.deepEqual({ spawns, connects }, { spawns: [undefined], connects: [undefined] });
 });
 
-test("a warning of the private server is emitted in the caller's context", async (t) => {
+test("a warning of the private server is emitted in the caller's context, even in a busy process", async (t) => {
+  const { spawn } = childProcess;
+  t.mock.method(childProcess, "spawn", (...args) => {
+    const child = spawn(...args);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000); // Node then finds data in both pipes at once.
+    return child;
+  });
   const program = join(mkdtempSync(join(tmpdir(), "pawl-")), "pawl");
   t.after(() => rmSync(join(program, ".."), { recursive: true }));
   writeFileSync(program, '#!/bin/sh\necho careful >&2\nexec pawl "$@"\n', { mode: 0o755 });
