@@ -27,7 +27,7 @@ func pythonMutants() []mutant {
 		in("a timeout counts from the queue", link, "self._last_id, now + exchange.timeout", "self._last_id, exchange.deadline", protocol),
 		in("the reader does not write", link, "if not received or now >= next_flush:", "if False:", task("a_release_is_written_while_its_loop_is_blocked")),
 		in("an observer runs in the reader", "_observer.py", "observer._never_blocks is not True", "False", task("a_slow_observer_delays_no_other_task")),
-		in("a waiter without a thread stays queued", "_claim.py", "self._withdraw(1)\n        raise AbortedError if", "raise AbortedError if", task("a_waiter_that_gets_no_thread_withdraws")),
+		in("a waiter without a thread stays queued", "_claim.py", "self._withdraw()\n        raise AbortedError if", "raise AbortedError if", task("a_waiter_that_gets_no_thread_withdraws")),
 		in("a turn is kept", "_threadless.py", "        request.turn.leave(outcome if isinstance(outcome, UnavailableError) else None)\n", "", task("waiters_take_no_thread")),
 		in("a fork withdraws its parent's claim", "_claim.py", "is not None and not self._is_inherited():", "is not None:", fork),
 		in("a fork starts its parent's next waiter", "_claim.py", "if not self._is_inherited():", "if True:", fork),

@@ -9,6 +9,9 @@ from stage import GRANT, HUNG, Stage, eventually
 
 from pawlock import Lease, LockLostError, PawlError
 from pawlock._server import Server
+from pawlock._transport._connection import Connection
+
+STOPPING = 503, {"error": "this server is stopping: use another server, or try again"}
 
 
 class Close(Stage):
@@ -69,6 +72,45 @@ class Close(Stage):
         self.client.close()
         self.go.set()
         release.result()
+
+    def test_a_lock_that_stays_gets_one_warning_with_its_key(self):
+        self.script("release", (0, *STOPPING))
+        self.client.mutex("k").acquire()
+        self.client.close()
+        self.client.close()
+        self.assertEqual(len(self.sent["release"]), 1)  # A shared server gets no second request.
+        self.assertEqual(len(self.warnings), 1)
+        self.assertRegex(self.warnings[0], "^the release of 'k' .*this server is stopping")
+
+    def test_a_lock_that_is_gone_gets_no_warning(self):
+        self.script("release", (0, 410, {}))
+        self.client.mutex("k").acquire()
+        self.client.close()
+        self.assertEqual(self.warnings, [])
+
+    def test_a_lock_that_its_holder_releases_during_the_close_gets_no_warning(self):
+        def fail_after_the_holder(_):
+            self.answers["release"] = lambda _: (200, {})
+            self.go.set()
+            release.result()
+            return STOPPING
+
+        self.pause_other_threads_before("release")
+        self.answers["release"] = fail_after_the_holder
+        release = self.pool.submit(self.client.mutex("k").acquire().release)
+        self.paused.wait(HUNG)
+        self.client.close()
+        self.assertEqual(len(self.sent["release"]), 2)
+        self.assertEqual(self.warnings, [])
+
+    def test_an_exit_that_interrupts_a_release_leaves_no_lock(self):
+        self.script("release", (0, *STOPPING))
+        lease = self.client.mutex("k").acquire()
+        with mock.patch("pawlock._lease.time") as time:
+            time.sleep.side_effect = SystemExit(143)
+            self.assertRaises(SystemExit, lease.release)
+        self.assertEqual(len(self.sent["release"]), 2)
+        self.assertEqual(self.warnings, [])
 
     def test_a_finished_release_is_not_repeated(self):
         self.client.mutex("k").acquire().release()
@@ -134,3 +176,70 @@ class Close(Stage):
         self.client._keeper.waits.clear()
         waiter._close.assert_called_once()
         self.assertEqual(len(self.sent["release"]), 3)
+
+
+class StoppingPrivateServer(Stage):
+    """systemd sends SIGTERM to the private server too. The stage plays that server and its successor."""
+
+    def setUp(self):
+        super().setUp()
+        self.patch("pawlock._claim.Claim._withdraw_later")
+        self.patch("pawlock._server.time", mock.Mock(sleep=self.pause))
+        self.client._server.private = True
+        self.pauses = 0
+
+    def pause(self, _):
+        self.pauses += 1
+        self.now += 1 / 8
+
+    def note_warning(self, text, *args):
+        if "will expire after its TTL" in text:
+            self.warnings.append(args[0])
+
+    def fail_next_request(self, error):
+        exchange = Connection.exchange
+
+        def fail(*_):
+            Connection.exchange = exchange
+            raise error
+
+        self.patch("pawlock._transport._connection.Connection.exchange", fail)
+
+    def test_a_rejected_release_is_resent(self):
+        self.script("release", (0, *STOPPING), (0, *STOPPING))
+        self.client.mutex("k").acquire()
+        self.client.close()
+        self.assertEqual((len(self.sent["release"]), self.warnings), (3, []))
+
+    def test_a_release_is_resent_after_a_broken_connection(self):
+        self.client.mutex("k").acquire()
+        self.fail_next_request(ConnectionResetError())
+        self.client.close()
+        self.assertEqual((len(self.sent["release"]), self.warnings), (1, []))
+
+    def test_a_release_is_not_resent_after_a_timeout(self):
+        self.client.mutex("k").acquire()
+        self.fail_next_request(TimeoutError())
+        self.client.close()
+        self.assertEqual((self.pauses, self.warnings), (0, ["k"]))
+
+    def test_a_release_is_not_resent_if_the_store_is_down(self):
+        self.script("release", (0, 502, {"error": "the store is down"}))
+        self.client.mutex("k").acquire()
+        self.client.close()
+        self.assertEqual((self.pauses, self.warnings), (0, ["k"]))
+
+    def test_all_leases_share_half_a_second(self):
+        self.script("release", *[(0, *STOPPING)] * 50)
+        for key in "abc":
+            self.client.mutex(key).acquire()
+        self.client.close()
+        self.assertEqual((self.now, sorted(self.warnings)), (0.5, ["a", "b", "c"]))
+
+    def test_each_interrupted_wait_resends_its_withdrawal(self):
+        for _ in range(2):
+            self.now += 60
+            self.script("withdraw", (0, *STOPPING))
+            self.fail_next_request(SystemExit(143))
+            self.assertRaises(SystemExit, self.client.mutex("k").acquire)
+        self.assertEqual(len(self.sent["withdraw"]), 4)
