@@ -1,16 +1,18 @@
 """What close has sent by the time it returns. The process may exit right after it."""
 
 import asyncio
+import base64
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from stage import GRANT, HUNG, Stage, eventually
 
-from pawlock import Lease, LockLostError, PawlError
+from pawlock import Client, Lease, LockLostError, Observer, PawlError
 from pawlock._server import Server
 from pawlock._transport._connection import Connection
 
+ONCE_HANDLE = "pawl1." + base64.urlsafe_b64encode(b'{"k":"k","f":7,"w":1,"c":1,"e":1}').decode()
 STOPPING = 503, {"error": "this server is stopping: use another server, or try again"}
 
 
@@ -176,6 +178,48 @@ class Close(Stage):
         self.client._keeper.waits.clear()
         waiter._close.assert_called_once()
         self.assertEqual(len(self.sent["release"]), 3)
+
+
+class OnceJobs(Stage):
+    """A close uses up a period only if the caller has got the lease."""
+
+    def retries(self):
+        return [body["retry"] for body in self.sent["release"]]
+
+    def test_a_job_stays_due_while_its_multi_waits_for_a_later_key(self):
+        self.answers["acquire"] = lambda body: (200, GRANT) if body["key"] == "a" else (423, {})
+        with ThreadPoolExecutor(1) as other, self.client as client:
+            waiter = other.submit(client.multi(client.once("a", 3600), client.mutex("b")).acquire)
+            eventually(lambda: len(self.sent["acquire"]) > 1)
+        self.assertRaisesRegex(PawlError, "closed", waiter.result)
+        self.assertEqual(set(self.retries()), {True})
+
+    def test_a_job_stays_due_while_the_observer_runs(self):
+        observer = mock.Mock(spec=Observer)
+        observer.acquired.side_effect = lambda *_: client.close()  # as a signal handler would
+        client = Client(self.url, observer=observer)
+        self.assertRaisesRegex(PawlError, "'k': the client is closed", client.once("k", 3600).acquire)
+        self.assertEqual(self.retries(), [True])
+
+    async def test_a_job_stays_due_while_its_task_waits_for_the_event_loop(self):
+        granting = threading.Event()
+        self.answers["acquire"] = lambda _: granting.wait(HUNG) and (200, GRANT)
+        task = asyncio.create_task(self.client.once("k", 3600).acquire_async())
+        await asyncio.sleep(0)
+        granting.set()
+        eventually(lambda: self.client._keeper.leases and not self.client._keeper.waits)
+        self.client.close()
+        with self.assertRaisesRegex(PawlError, "'k': the client is closed"):
+            await task
+        self.assertEqual(set(self.retries()), {True})
+
+    def test_a_job_that_has_started_counts(self):
+        self.client.once("a", 3600).acquire()
+        self.client.multi(self.client.once("b", 3600), self.client.once("c", 3600)).acquire()
+        self.answers["renew"] = lambda _: (200, GRANT)
+        self.client.resume(ONCE_HANDLE)
+        self.client.close()
+        self.assertEqual(self.retries(), [False] * 4)
 
 
 class StoppingPrivateServer(Stage):

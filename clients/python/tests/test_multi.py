@@ -1,4 +1,4 @@
-"""How a multi checks its earlier leases while it acquires the later ones."""
+"""How a multi checks its earlier leases while it acquires the later ones, and how it releases them."""
 
 from unittest import mock
 
@@ -32,3 +32,19 @@ class EarlierLeases(Stage):
             locks = [self.client.mutex(key, max_hold=1 if key == short else 3600) for key in "abcd"]
             self.assertRaisesRegex(LockLostError, f"'{short}'", self.client.multi(*locks, wait=0).acquire)
             self.assertEqual(len(self.sent["acquire"]), tried)
+
+
+class Release(Stage):
+    def test_an_outage_after_the_work_is_no_loss(self):
+        self.script("release", *[(16, 503, {})] * 4)  # Each lease lasts for 29 s.
+        with self.client.multi(*map(self.client.mutex, "abcd")) as leases:
+            pass
+        self.assertFalse(leases.lost.is_set())
+        self.assertEqual(len(self.sent["release"]), 4)
+
+    def test_a_lease_that_has_expired_meanwhile_gets_a_short_timeout(self):
+        leases = self.client.multi(*map(self.client.mutex, "abcd")).acquire()
+        self.script("release", *[(16, 503, {})] * 4)
+        with mock.patch.object(self.client._server, "send", wraps=self.client._server.send) as send:
+            leases.release()
+        self.assertEqual([call.args[3] for call in send.call_args_list], [5, 5, 1, 1])

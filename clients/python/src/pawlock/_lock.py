@@ -52,7 +52,9 @@ class Lock(Blocks[Lease]):
             PawlError: The request can't succeed, for example because of bad credentials or a closed client.
         """
         with self._check_nesting(blocking=True):
-            return self._kind.claim(self._key, self._wait, Abort()).acquire()
+            lease = self._kind.claim(self._key, self._wait, Abort()).acquire()
+        lease._start_job()
+        return lease
 
     async def acquire_async(self) -> Lease:
         """Like acquire, but does not block the event loop.
@@ -61,7 +63,9 @@ class Lock(Blocks[Lease]):
         """
         with self._check_nesting(blocking=False):
             claim = self._kind.claim(self._key, self._wait, Abort())
-            return await _tasks.acquire(claim, claim.acquire, claim.operation)
+            lease = await _tasks.acquire(claim, claim.acquire, claim.operation)
+        lease._start_job()
+        return lease
 
     def locked(self) -> bool:
         """Return whether the key's current holders, including this process, would block this lock.

@@ -69,9 +69,15 @@ class MultiLease(Held):
 
     def release(self) -> None:
         """Release all locks, and then raise LockLostError if one was lost."""
-        with ExitStack() as releases:
+        began = _clock.now()
+        with ExitStack() as releases:  # It runs its callbacks in reverse order, and all despite an error.
             for lease in self:
-                releases.callback(lease.release)
+                releases.callback(lease.release)  # The lease is stopped by then, so this only raises a loss.
+
+                # Stop all leases before the first request. Otherwise, in an outage, one lease would expire
+                # while the release of another is retried, and finished work would count as lost.
+                if lease._stop(to_release=True):
+                    releases.callback(lease._release, began, None)
 
     def _loss(self) -> str:
         return next(filter(None, (lease._loss() for lease in self)), "")
@@ -87,6 +93,10 @@ class MultiLease(Held):
     def _note_block(self, caller: FrameType) -> None:
         for lease in self:
             lease._note_block(caller)
+
+    def _start_job(self) -> None:
+        for lease in self:
+            lease._start_job()
 
 
 class Multi(Blocks[MultiLease]):
@@ -109,7 +119,9 @@ class Multi(Blocks[MultiLease]):
         watches = self._check_nesting(blocking=True)
         began = _clock.now()
         first = self._claim(self._locks[0], began, Abort())
-        return self._acquire(first, began, current_owner(first.abort), watches)
+        leases = self._acquire(first, began, current_owner(first.abort), watches)
+        leases._start_job()
+        return leases
 
     async def acquire_async(self) -> MultiLease:
         """Like acquire, but does not block the event loop."""
@@ -117,7 +129,9 @@ class Multi(Blocks[MultiLease]):
         began = _clock.now()
         first = self._claim(self._locks[0], began, Abort())
         owner = current_owner(first.abort)
-        return await _tasks.acquire(first, lambda: self._acquire(first, began, owner, watches))
+        leases = await _tasks.acquire(first, lambda: self._acquire(first, began, owner, watches))
+        leases._start_job()
+        return leases
 
     def _check_nesting(self, blocking: bool) -> list[Watch]:
         return [lock._check_nesting(blocking) if self._wait else UNWATCHED for lock in self._locks]
