@@ -9,6 +9,7 @@ const SINGLE_USE = { "Pawl-Single-Use": "true" };
 /** A store behind a pawl serve, shared or private. */
 export class HttpStore implements Store {
   readonly private: boolean;
+  readonly isChildProcess: boolean;
   readonly name: string;
   readonly advice: string;
   readonly store: unknown;
@@ -19,6 +20,7 @@ export class HttpStore implements Store {
   constructor(transport: Transport) {
     this.#transport = transport;
     this.private = transport.private;
+    this.isChildProcess = transport.private;
     this.name = transport.name;
     this.advice = transport.advice;
     this.store = transport.store;

@@ -4,7 +4,7 @@ import { LockLostError } from "./errors.js";
 import type { RenewedLease } from "./lease.js";
 import type { Lease, MultiLease } from "./types.js";
 
-/** Acquires one lock of a Multi, after elapsedMs of the wait for all. */
+/** Acquires one lock of a Multi, after elapsedMs of the wait for all. Its lease is provisional: see Terms. */
 type Take = (elapsedMs: number) => Promise<RenewedLease>;
 
 /** Acquires all locks in turn, or none. It begins again if one was lost while it waited for a later one. */
@@ -21,11 +21,14 @@ export async function acquireAll(takes: Take[], waitMs: number): Promise<Leases>
         for (const suspect of [held[0], lost, lease]) suspect?.check();
       }
       for (const lease of held) lease.check();
+      for (const lease of held) lease.countRun();
       return new Leases(held);
     } catch (error) {
-      for (const lease of held) lease.allowRetry();
       await Promise.allSettled(held.map((lease) => lease.release()));
-      if (!(error instanceof LockLostError) || elapsed() >= waitMs) throw error;
+
+      // The caller's signal may be that of another lease, whose reason is a LockLostError too.
+      const isOwnLoss = error instanceof LockLostError && held.some(({ signal }) => signal.reason === error);
+      if (!isOwnLoss || elapsed() >= waitMs) throw error;
     }
   }
 }
@@ -38,9 +41,14 @@ export class Leases implements MultiLease {
     this.#byKey = new Map(leases.map((lease) => [lease.key, lease]));
     const lost = new AbortController();
     for (const { signal } of leases) signal.addEventListener("abort", () => abortOverridden(lost, signal.reason));
+    const throwIfAborted = (): void => {
+      const lostLease = leases.find(({ signal }) => signal.aborted);
+      // If several are lost, throw this signal's own reason, which is the earliest loss.
+      if (lostLease) throw lost.signal.reason ?? lostLease.signal.reason;
+    };
     this.signal = Object.defineProperties(lost.signal, { // As the signal of a lease, it reads the clock.
       aborted: { configurable: true, get: () => leases.some(({ signal }) => signal.aborted) },
-      throwIfAborted: { value: () => leases.forEach(({ signal }) => signal.throwIfAborted()) },
+      throwIfAborted: { value: throwIfAborted },
     });
   }
 

@@ -78,6 +78,8 @@ export type Operations = { [Op in keyof Requests]: (request: Requests[Op], call:
 export interface StoreInfo {
   /** This process has its own connections to the store, and its own credentials. */
   readonly private: boolean;
+  /** Requests go to a private server, which this process starts again if it has exited. */
+  readonly isChildProcess?: boolean;
   readonly name: string;
   readonly advice: string;
   /** Identifies the store: clients of the same server have the same value. */

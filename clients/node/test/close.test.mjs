@@ -1,7 +1,12 @@
-// What close has sent by the time it resolves. The process may exit right after it.
+// What close has sent by the time it resolves. The process may exit right after it. The program pawl must be in PATH.
 import assert from "node:assert/strict";
+import os from "node:os";
+import process from "node:process";
 import { test } from "node:test";
 
+import { MemoryClient, PawlError, UnavailableError } from "pawlock";
+
+import { HttpStore, MemoryStore, packageTimers } from "./internals.mjs";
 import { stage, times } from "./stage.mjs";
 
 test("close reports the loss immediately, but withdraws the waiters before it releases", async (t) => {
@@ -41,3 +46,80 @@ test("close waits for the release of a lease that was lost before", async (t) =>
   await s.answer(200);
   assert.deepEqual(await closed, ["done", 600]);
 });
+
+test("close waits for a release in flight, and so does a second close", async (t) => {
+  const s = stage(t);
+  const [lease] = await s.hold(1);
+  void lease.release();
+  await s.pass();
+  const closes = times(2, () => s.outcome(s.client.close()));
+  await s.pass(500);
+  await s.answer(200);
+  assert.deepEqual(await Promise.all(closes), times(2, () => ["done", 500]));
+});
+
+test("a close from the listener of a lease's signal waits for the first close", async (t) => {
+  const s = stage(t);
+  const [lease] = await s.hold(1);
+  let second;
+  lease.signal.addEventListener("abort", () => (second = s.outcome(s.client.close())));
+  void s.client.close();
+  await s.pass(500);
+  await s.answer(200);
+  assert.deepEqual([await second, s.warnings], [["done", 500], []]);
+});
+
+for (const { name, status, warnings } of [
+  { name: "is confirmed", status: 200, warnings: 0 },
+  { name: "finds the lock gone", status: 410, warnings: 0 },
+  { name: "fails in the store", status: 503, warnings: 1 },
+  { name: "does not reach the server", status: "refused", warnings: 1 },
+]) {
+  test(`close warns ${warnings} times if its release ${name}`, async (t) => {
+    const s = stage(t);
+    await s.hold(1);
+    s.status = status;
+    const closed = s.outcome(s.client.close());
+    await s.pass(1000);
+    assert.deepEqual([await closed, s.sent.length, s.warnings.length], [["done", 0], 1, warnings]);
+    for (const text of s.warnings) assert.match(text, /^release "held0" at .*\. The lock will expire after its TTL$/);
+  });
+}
+
+test("the failed release of a lease that was lost before gets no warning, because its holder gets the loss", async (t) => {
+  const s = stage(t);
+  s.status = 200;
+  const lease = await s.client.mutex("k").acquire({ maxHoldMs: 100 });
+  s.status = 503;
+  await s.pass(100);
+  assert.deepEqual([await s.outcome(lease.release()), s.warnings], [["LockLostError", 100], []]);
+});
+
+const stopping = new UnavailableError("this server is stopping");
+
+// Each release takes 200 ms of virtual time, and the first ones fail with these errors.
+for (const { name, options, errors, releases, warns } of [
+  { name: "a private server that restarts", options: { program: "pawl" }, errors: [stopping, stopping], releases: 3, warns: false },
+  { name: "a private server that keeps failing", options: { program: "pawl" }, errors: times(9, () => stopping), releases: 3, warns: true },
+  { name: "a private server that refuses", options: { program: "pawl" }, errors: [new PawlError("denied")], releases: 1, warns: true },
+  { name: "a private server, with a retryMs of 0", options: { program: "pawl", retryMs: 0 }, errors: [stopping], releases: 1, warns: true },
+  { name: "a store in this process", options: {}, errors: [stopping], releases: 1, warns: true },
+]) {
+  test(`close sends ${releases} releases to ${name}`, async (t) => {
+    const client = new MemoryClient(options);
+    await client.mutex("k", { ttlMs: 3_600_000 }).acquire();
+    let time = packageTimers.now();
+    t.mock.method(packageTimers, "now", () => time);
+    t.mock.method(os, "uptime", () => 0);
+    const warn = t.mock.method(process, "emitWarning", () => {});
+    const release = t.mock.method((options.program ? HttpStore : MemoryStore).prototype, "release", async () => {
+      time += 200;
+      if (errors.length > 0) throw errors.shift();
+    });
+
+    await client.close();
+
+    assert.deepEqual([release.mock.callCount(), warn.mock.callCount()], [releases, Number(warns)]);
+    if (warns) assert.match(warn.mock.calls[0].arguments[0], /^release "k": .*\. The lock will expire after its TTL$/);
+  });
+}

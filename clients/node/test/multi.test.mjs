@@ -1,6 +1,8 @@
-// How a multi checks its earlier leases while it acquires the later ones.
+// What a multi does with its earlier leases while it acquires the later ones.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+
+import { MemoryClient } from "pawlock";
 
 import { acquireAll } from "./internals.mjs";
 import { stage, times } from "./stage.mjs";
@@ -8,7 +10,7 @@ import { stage, times } from "./stage.mjs";
 test("the checks per key do not grow with the keys", async () => {
   const checksPerKey = async (keys) => {
     let checks = 0;
-    await acquireAll(times(keys, () => async () => ({ signal: new AbortController().signal, check: () => checks++ })), 0);
+    await acquireAll(times(keys, () => async () => ({ signal: new AbortController().signal, check: () => checks++, countRun() {} })), 0);
     return checks / keys;
   };
   assert.equal(await checksPerKey(4), await checksPerKey(40));
@@ -28,4 +30,36 @@ for (const [short, timersFire, tried] of [["b", true, 3], ["a", false, 3], ["b",
     s.open[0].answer(200);
     assert.deepEqual([await outcome, s.sent.filter((r) => r.op === "acquire").length], [["LockLostError", 200], tried]);
   });
+}
+
+test("a close during the wait for a later lock leaves a once job due", async (t) => {
+  const s = stage(t);
+  const outcome = s.outcome(s.client.multi([s.client.once("a", 3_600_000), s.client.mutex("b")]).run(assert.fail));
+  await s.pass();
+  await s.answer(200);
+  s.status = 200;
+  await s.client.close();
+  assert.deepEqual([await outcome, retriesOf(s), s.warnings], [["PawlError", 0], [true], []]);
+});
+
+test("a close before the multi has received the lease of a once job leaves that job due", async (t) => {
+  const s = stage(t, { observer: { acquired: () => void s.client.close() } });
+  s.status = 200;
+  const outcome = await s.outcome(s.client.multi([s.client.once("a", 3_600_000)]).run(assert.fail));
+  await s.client.close();
+  assert.deepEqual([outcome, retriesOf(s)], [["PawlError", 0], [true]]);
+});
+
+test("the signal of a multi throws its own reason, although a lock that sorts earlier is lost later", async () => {
+  const client = new MemoryClient();
+  const { signal, lease } = await client.multi([client.mutex("a"), client.mutex("b")]).acquire();
+  await client.lose("b");
+  await client.lose("a");
+  assert.equal(signal.reason, lease("b").signal.reason);
+  await assert.rejects(client.mutex("c", { signal }).acquire(), (error) => error === signal.reason);
+});
+
+/** Returns for each release whether it has left a once job due. */
+function retriesOf(s) {
+  return s.sent.filter(({ op }) => op === "release").map(({ retry }) => retry);
 }
