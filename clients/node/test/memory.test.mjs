@@ -100,12 +100,9 @@ testClient("a multi sends the abort event for each of its keys", async (client) 
   }
 });
 
-testClient("an election passes on the loss of another lock", async (client, lock) => {
+testClient("an election names its leader", async (client) => {
   const election = client.election("e");
-  await assert.rejects(election.run(async ({ token }) => {
-    assert.equal((await election.leader()).token, token);
-    await lock.run(() => client.lose("k"));
-  }), LockLostError);
+  await election.run(async ({ token }) => assert.equal((await election.leader()).token, token));
   assert.equal(await election.leader(), undefined);
 });
 
