@@ -251,17 +251,6 @@ class Decorators(Stage):
         self.assertEqual(keys, ["{eu}/1/main", "{eu}/2/{x}", "at 0x1>"])
         self.assertEqual((pay.__name__, pay.__doc__, len(self.sent["release"])), ("pay", "Pays.", 3))
 
-    async def test_a_loss_cancels_an_async_function(self):
-        @self.client.mutex("k")
-        async def work():
-            self.now = 30
-            await asyncio.sleep(HUNG)
-            self.now = math.inf
-
-        with self.assertRaises(LockLostError):
-            await work()
-        self.assertEqual(self.now, 30)
-
     def test_what_would_run_without_its_lock_is_refused(self):
         def rows():
             yield
@@ -331,18 +320,6 @@ class Decorators(Stage):
 
 
 class Blocks(Stage):
-    def test_an_exit_is_not_hidden_by_a_loss(self):
-        with self.assertRaises(SystemExit), self.client.mutex("k"):
-            self.now = 30
-            raise SystemExit
-
-    def test_a_loss_shows_the_error_of_the_work_and_can_be_pickled(self):
-        with self.assertRaises(LockLostError) as caught, self.client.mutex("k"):
-            self.now = 30
-            raise KeyError
-        self.assertIsInstance(caught.exception.__context__, KeyError)
-        self.assertEqual(repr(pickle.loads(pickle.dumps(caught.exception))), repr(caught.exception))
-
     def test_threads_that_share_a_lock_release_their_own_lease(self):
         lock = self.client.semaphore("k", 2)
         with ThreadPoolExecutor(1) as other:

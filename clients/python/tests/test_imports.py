@@ -23,5 +23,6 @@ class Imports(unittest.TestCase):
     def test_the_transport_knows_no_lease(self):
         graph = imports("_transport/*.py")
         self.assertEqual(
-            set().union(*graph.values()) - set(graph), {"_clock", "_errors", "_hosts", "_native", "_workers"}
+            set().union(*graph.values()) - set(graph),
+            {"_clock", "_errors", "_hosts", "_native", "_signals", "_workers"},
         )

@@ -12,7 +12,7 @@ from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING
 
-from . import _clock, _native
+from . import _clock, _native, _signals
 from ._errors import AbortedError, LockHeldError
 
 if TYPE_CHECKING:
@@ -40,10 +40,13 @@ class Reporter:
 
 
 def _interrupts_the_caller(error: BaseException) -> bool:
-    """Ctrl-C, sys.exit in a signal handler and gevent's Timeout can arrive while the observer runs."""
-    if isinstance(error, Exception | asyncio.CancelledError):
+    """Ctrl-C, a signal handler's exception and gevent's Timeout can arrive while the observer runs."""
+    can_be_interrupted = _native.green() or threading.current_thread() is threading.main_thread()
+    if not can_be_interrupted:
         return False
-    return _native.green() or threading.current_thread() is threading.main_thread()
+    if _signals.is_from_handler(error):  # It may be an ordinary Exception, such as a task queue's time limit.
+        return True
+    return not isinstance(error, Exception | asyncio.CancelledError)
 
 
 class AcquireEvents:

@@ -12,7 +12,7 @@ from collections.abc import Generator, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, TypeVar
 
-from . import _cursors
+from . import _cursors, _signals
 from ._errors import PawlError, StaleTokenError
 
 T = TypeVar("T")
@@ -221,6 +221,8 @@ def _upsert_may_lack_row(sql: str) -> Iterator[None]:
     try:
         yield
     except Exception as error:
+        if _signals.is_from_handler(error):
+            raise
         if sql.startswith("SELECT") or _cursors.postgres_state(error):
             raise
 

@@ -70,17 +70,24 @@ class MultiLease(Held):
     def release(self) -> None:
         """Release all locks, and then raise LockLostError if one was lost."""
         began = _clock.now()
-        with ExitStack() as releases:  # It runs its callbacks in reverse order, and all despite an error.
+        with ExitStack() as releases:  # It runs all its callbacks, even if a signal handler interrupts one.
             for lease in self:
-                releases.callback(lease.release)  # The lease is stopped by then, so this only raises a loss.
-
                 # Stop all leases before the first request. Otherwise, in an outage, one lease would expire
                 # while the release of another is retried, and finished work would count as lost.
                 if lease._stop(to_release=True):
                     releases.callback(lease._release, began, None)
+                else:
+                    releases.callback(lease._deliver_events)  # Client.close may have queued a "lost" event.
+
+        # Raise outside the ExitStack, which would drop the error of the caller's work from the context.
+        if why := self._loss():
+            raise LockLostError(why)
 
     def _loss(self) -> str:
         return next(filter(None, (lease._loss() for lease in self)), "")
+
+    def _lost_key(self) -> str | None:
+        return next((lease.key for lease in self if lease._lost_key() is not None), None)
 
     def _watch(self, on_loss: Callable[[], None]) -> None:
         for lease in self:

@@ -11,10 +11,11 @@ import socket
 import ssl
 import sys
 from collections.abc import Callable
-from contextlib import suppress
 from http.client import HTTPResponse
 from types import ModuleType
 from typing import Any, TypeVar, cast
+
+from .. import _signals
 
 IDLE_FOR = 2.0  # So short that a retry soon gets a new connection if the old ones have died in silence.
 MAX_ANSWER = 1 << 20
@@ -50,9 +51,11 @@ def dial_host(sockets: ModuleType, host: str, port: int, timeout: float) -> sock
         try:
             connected = dial(sockets, family, address, timeout)
         except OSError as error:
+            if _signals.is_from_handler(error):
+                raise
             failure = error
         else:
-            with suppress(OSError):
+            with _signals.Suppress(OSError):
                 connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             return connected
     raise failure
@@ -98,13 +101,16 @@ class Connection:
         try:
             self._socket.settimeout(0)
             self._socket.recv(1)
+        except BlockingIOError:
+            return True
         except OSError as error:
-            return isinstance(error, BlockingIOError)
+            if _signals.is_from_handler(error):
+                raise
         return False
 
     def interrupt(self) -> None:
         """End the exchange that another thread is in."""
-        with suppress(OSError):
+        with _signals.Suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
@@ -168,11 +174,10 @@ def _plain_answer(data: bytes) -> tuple[int, bytes] | None:
 def _file_of(connected: socket.socket) -> tuple[int, int] | None:
     if sys.platform == "win32":  # The number of a socket may be that of an unrelated file.
         return None
-    try:
+    with _signals.Suppress(OSError):  # It is closed.
         stat = os.fstat(connected.fileno())
-    except OSError:  # It is closed.
-        return None
-    return stat.st_dev, stat.st_ino
+        return stat.st_dev, stat.st_ino
+    return None
 
 
 class _Reader(io.RawIOBase):

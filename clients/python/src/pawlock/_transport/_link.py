@@ -18,9 +18,8 @@ import threading
 import weakref
 from collections import deque
 from collections.abc import Callable
-from contextlib import suppress
 
-from .. import _clock, _workers
+from .. import _clock, _signals, _workers
 from ._connection import IDLE_FOR, Connection
 
 PROTOCOL = "pawl-multiplex/1"
@@ -148,7 +147,7 @@ class Link:
         """
         self._broken = True
         self._writing.acquire(timeout=WAIT_FOR_WRITER)
-        with suppress(OSError):
+        with _signals.Suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
         for exchange in self._open.copy():
             self._settle(exchange, error)
@@ -198,7 +197,9 @@ class Link:
             self._unsent = data[self._socket.send(data, NO_SIGPIPE) :]
         except BlockingIOError:
             self._unsent = data
-        except OSError:
+        except OSError as error:
+            if _signals.is_from_handler(error):  # The data may have been sent.
+                raise
             self._return_requests_after(earlier_id)
 
     def _number(self, exchange: Exchange, now: float) -> bytes:

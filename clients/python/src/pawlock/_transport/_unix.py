@@ -17,7 +17,7 @@ from contextlib import suppress
 from types import BuiltinFunctionType, ModuleType
 from typing import Any, NoReturn
 
-from .. import _native
+from .. import _native, _signals
 from .._errors import PawlError
 from ._connection import Connection, dial
 from ._link import PROTOCOL, Link
@@ -61,6 +61,8 @@ class Process:
                 "On a noexec mount, copy it elsewhere and pass the copy: Client(url, program=...)"
             ) from error
         except OSError as error:
+            if _signals.is_from_handler(error):
+                raise
             raise PawlError(f"cannot start {program}: {error}") from error
         finally:
             ours.close()
@@ -92,7 +94,7 @@ class Process:
         if (link := self._link) and link.is_usable():
             return link
         self._link = link = None
-        with suppress(OSError):  # The request then takes a thread, which restarts a dead server.
+        with _signals.Suppress(OSError):  # The request then takes a thread, which restarts a dead server.
             self._check_owner()
             self._link = link = Link(dial(socket, socket.AF_UNIX, self.socket, 0))
         return link
@@ -100,7 +102,7 @@ class Process:
     def abandon(self) -> None:
         """Stop using a process that takes no connection, and remove what it may have left."""
         self._end()
-        with suppress(OSError):
+        with _signals.Suppress(OSError):
             self._check_owner()
             os.unlink(self.socket)
             os.rmdir(os.path.dirname(self.socket))
@@ -164,9 +166,9 @@ def _has_native_poll() -> bool:
 def _inheritable() -> list[int]:
     """Return the open files that a child would keep open, such as the port of a web server."""
     found = []
-    with suppress(OSError):
+    with _signals.Suppress(OSError):
         for fd in map(int, os.listdir("/dev/fd")):
-            with suppress(OSError):
+            with _signals.Suppress(OSError):
                 if fd > 2 and os.get_inheritable(fd):
                     found.append(fd)
     return found

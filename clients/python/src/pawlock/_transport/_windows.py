@@ -14,7 +14,7 @@ from contextlib import suppress
 from types import ModuleType
 from typing import NoReturn
 
-from .. import _native
+from .. import _native, _signals
 from .._errors import PawlError
 from ._connection import Connection, dial
 from ._link import Link
@@ -73,6 +73,8 @@ class Process:
                 os.close(theirs)
             self._await_start(ours)
         except OSError as error:
+            if _signals.is_from_handler(error):
+                raise
             raise PawlError(f"cannot start {program}: {error}") from error
         finally:
             os.close(ours)
@@ -110,6 +112,8 @@ class Process:
         try:
             connected = dial(sockets, socket.AF_INET, ("127.0.0.1", self._port), timeout)
         except OSError as error:
+            if _signals.is_from_handler(error):
+                raise
             self._check_alive()
             raise ConnectionError(str(error)) from error  # A live server refuses if its backlog is full.
         try:
