@@ -155,6 +155,33 @@ func TestTheUnitsOfTheDocumentsAreValid(t *testing.T) {
 	}
 }
 
+// The CLI's own 75 means a skipped run, but the job can exit with 75 too.
+func TestTheNightlyUnitTellsASkipFromAFailure(t *testing.T) {
+	t.Parallel()
+	unit := read(t, "../../examples/nightly/nightly.service")
+	if strings.Contains(unit, "SuccessExitStatus") {
+		t.Error("got SuccessExitStatus, which also hides a job that fails with that code")
+	}
+
+	start := regexp.MustCompile(`(?m)^ExecStart=pawl (.*) -- `).FindStringSubmatch(unit)
+	if start == nil {
+		t.Fatal("got no ExecStart with pawl")
+	}
+	store := fileURL(t)
+	for _, c := range []struct { // in this order, on one store
+		name, job string
+		want      int
+	}{
+		{"a job that fails with 75", "exit 75", 75},
+		{"its next attempt", "echo report", 0},
+		{"a skipped run", "exit 1", 0},
+	} {
+		if code, _ := ask(t, store, append(strings.Fields(start[1]), "--", "sh", "-c", c.job)...); code != c.want {
+			t.Errorf("%s: got exit code %d, want %d", c.name, code, c.want)
+		}
+	}
+}
+
 func TestTheUnitsStopBeforeALocalStore(t *testing.T) {
 	t.Parallel()
 	for _, unit := range []string{"examples/nightly/nightly", "examples/standby/worker", "packaging/pawl-serve"} {

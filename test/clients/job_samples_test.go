@@ -31,11 +31,11 @@ func TestTheJobSamplesUnderFaults(t *testing.T) {
 	down := "redis://127.0.0.1:" + testserver.FreePort(t)
 	t.Run("python", func(t *testing.T) {
 		t.Parallel()
-		output(t, python(t, "python-oldest", "job_samples.py", sampleWith(t, "python", "once"), sampleWith(t, "python", "detach"), down))
+		output(t, python(t, "python-oldest", "job_samples.py", sampleWith(t, "python", "once"), sampleWith(t, "python", "detach"), sampleWith(t, "python", "def hold"), down))
 	})
 	t.Run("node", func(t *testing.T) {
 		t.Parallel()
-		output(t, node(t, "job-samples.mjs", sampleWith(t, "js", "detach"), down))
+		output(t, node(t, "job-samples.mjs", sampleWith(t, "js", "detach"), sampleWith(t, "js", "function hold"), down))
 	})
 }
 

@@ -1,6 +1,6 @@
-// Runs the samples for once, elections and handles as they are printed, under faults.
+// Runs the samples for once, elections, handles and nested locks as they are printed, under faults.
 //
-// job-samples.mjs HANDLE DOWN, with the sample of clients.md, and the URL of a Redis that is down.
+// job-samples.mjs HANDLE HOLD DOWN, with two samples of clients.md, and the URL of a Redis that is down.
 // The other samples are those of the installed type declarations.
 import assert from "node:assert/strict";
 import { once as event } from "node:events";
@@ -11,7 +11,7 @@ import process from "node:process";
 import { test } from "node:test";
 import { Client, LockHeldError, LockLostError, MemoryClient, UnavailableError } from "pawlock";
 
-const [HANDLE, DOWN] = process.argv.slice(2);
+const [HANDLE, HOLD, DOWN] = process.argv.slice(2);
 const AsyncFunction = (async () => {}).constructor;
 const declarations = readFileSync(join(dirname(createRequire(import.meta.url).resolve("pawlock")), "client.d.ts"), "utf8");
 
@@ -124,4 +124,71 @@ test("handle: a failed job releases", async (t) => {
   const { lock, work } = await sendJob(t);
   await assert.rejects(work(fail), RangeError);
   assert.equal(await lock.locked(), false);
+});
+
+const KEY = "invoice/42";
+const HELPER = HOLD.slice(HOLD.indexOf("async function hold"), HOLD.indexOf("\nawait hold(")).replace("60_000", "0"); // A busy lock fails immediately.
+
+async function defineHold(t) {
+  const { client, run } = setUp(t);
+  const hold = await run(`${HELPER}\nreturn hold;`);
+  const nested = (work) => hold(KEY, null, (outer) => hold(KEY, outer, work));
+  return { client, hold, nested, lock: client.mutex(KEY) };
+}
+
+test("hold: the lock is held until the outer work ends", async (t) => {
+  const { hold, lock } = await defineHold(t);
+  await hold(KEY, null, async (outer) => {
+    assert.equal(await hold(KEY, outer, (inner) => inner), outer);
+    assert.equal(await lock.locked(), true);
+  });
+  assert.equal(await lock.locked(), false);
+});
+
+test("hold: the lease of another key is not reused", async (t) => {
+  const { hold, lock } = await defineHold(t);
+  assert.equal(await hold("other", null, (other) => hold(KEY, other, () => lock.locked())), true);
+});
+
+test("hold: no work starts after a failed acquire", async (t) => {
+  const { client, nested } = await defineHold(t);
+  const work = t.mock.fn();
+  await client.occupy(KEY);
+  await assert.rejects(nested(work), LockHeldError);
+  assert.equal(work.mock.callCount(), 0);
+});
+
+test("hold: no inner work starts after a loss", async (t) => {
+  const { client, hold } = await defineHold(t);
+  const work = t.mock.fn();
+  await assert.rejects(hold(KEY, null, async (outer) => {
+    await client.lose(KEY);
+    await hold(KEY, outer, work);
+  }), LockLostError);
+  assert.equal(work.mock.callCount(), 0);
+});
+
+test("hold: a released lease is rejected", async (t) => {
+  const { hold } = await defineHold(t);
+  const released = await hold(KEY, null, (lease) => lease);
+  await assert.rejects(hold(KEY, released, () => {}), LockLostError);
+});
+
+test("hold: a loss during the inner work is reported", async (t) => {
+  const { client, nested } = await defineHold(t);
+  await assert.rejects(nested(() => client.lose(KEY)), LockLostError);
+});
+
+test("hold: an error in the work releases", async (t) => {
+  const { lock, nested } = await defineHold(t);
+  await assert.rejects(nested(fail), RangeError);
+  assert.equal(await lock.locked(), false);
+});
+
+test("hold: an inner error leaves the lock to the outer work", async (t) => {
+  const { hold, lock } = await defineHold(t);
+  await hold(KEY, null, async (outer) => {
+    await assert.rejects(hold(KEY, outer, fail), RangeError);
+    assert.equal(await lock.locked(), true);
+  });
 });

@@ -65,6 +65,22 @@ func TestDocsOfGuaranteesNameTheirScenarios(t *testing.T) {
 	}
 }
 
+// The last column of the README's "How it works" names a scenario.
+func TestTheReadmesNameScenariosThatExist(t *testing.T) {
+	lastColumn := regexp.MustCompile("(?m)\\| `([a-z-]+)` \\|$")
+	for _, page := range []string{"../README.md", "../README.pt-BR.md"} {
+		rows := lastColumn.FindAllStringSubmatch(read(t, page), -1)
+		if len(rows) == 0 {
+			t.Errorf("%s: got no scenarios at all: this test does not look where it should", page)
+		}
+		for _, row := range rows {
+			if _, ok := lab.Find(row[1]); !ok {
+				t.Errorf("%s: there is no scenario %s", page, row[1])
+			}
+		}
+	}
+}
+
 // Whatever a document says to run can be run.
 func TestDocsRunScenariosThatExist(t *testing.T) {
 	files, err := filepath.Glob("../../../../docs/*/*.md")
