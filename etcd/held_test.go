@@ -73,7 +73,7 @@ func ExampleHeld() {
 	}
 }
 
-// payFor is as in docs/guides/fencing.md.
+// payFor is as in docs/guides/fencing-resources.md.
 func payFor(ctx context.Context, client *clientv3.Client, lease *pawl.Lease) error {
 	resp, err := client.Txn(ctx).
 		If(etcd.Held(lease.Key(), lease.ID(), nil)).

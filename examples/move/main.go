@@ -1,7 +1,7 @@
 //go:build ignore
 
 // This program copies the last token of each key to another store. It is one step of
-// docs/guides/troubleshooting.md#move-to-another-store. Run it in a clone:
+// docs/stores/README.md#move-to-another-store. Run it in a clone:
 //
 //	go run examples/move/main.go OLD NEW KEY...
 //

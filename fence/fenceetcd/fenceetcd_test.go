@@ -328,7 +328,7 @@ func TestAServerThatDoesNotAnswer(t *testing.T) {
 	}
 }
 
-// pay does what docs/guides/fencing.md describes.
+// pay does what docs/guides/fencing-resources.md describes.
 func pay(ctx context.Context, locks *pawl.Client, client *clientv3.Client) error {
 	guard := fenceetcd.New(client, nil)
 

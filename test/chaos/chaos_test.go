@@ -25,7 +25,7 @@ func soak() time.Duration {
 	return 0
 }
 
-// Under each fault the clients of a real server see what docs/reference/guarantees.md
+// Under each fault the clients of a real server see what docs/internals/testing.md
 // promises, and are served again when it has been healed.
 func TestChaos(t *testing.T) {
 	if testing.Short() {
@@ -92,15 +92,15 @@ func goroutinesEnd(t *testing.T) {
 	}
 }
 
-// docs/reference/guarantees.md says of each fault what the table here does, and of no other.
-func TestTheGuaranteesNameEachFault(t *testing.T) {
-	doc, err := os.ReadFile("../../docs/reference/guarantees.md")
+// docs/internals/testing.md says of each fault what the table here does, and of no other.
+func TestTheManualNamesEachFault(t *testing.T) {
+	doc, err := os.ReadFile("../../docs/internals/testing.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, ok := strings.Cut(string(doc), "\n## Under faults\n")
+	_, section, ok := strings.Cut(string(doc), "\n## Redis under faults\n")
 	if !ok {
-		t.Fatal("docs/reference/guarantees.md has no section Under faults")
+		t.Fatal("docs/internals/testing.md has no section Redis under faults")
 	}
 	var got, want []string
 	for _, row := range regexp.MustCompile(`(?m)^\| (yes|with a quarantine|no) \| ([^|]+) \|$`).FindAllStringSubmatch(section, -1) {
@@ -114,6 +114,6 @@ func TestTheGuaranteesNameEachFault(t *testing.T) {
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
-		t.Errorf("faults in docs/reference/guarantees.md:\ngot  %q\nwant %q", got, want)
+		t.Errorf("faults in docs/internals/testing.md:\ngot  %q\nwant %q", got, want)
 	}
 }

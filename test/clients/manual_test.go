@@ -67,7 +67,7 @@ func oldestTypeScript(t *testing.T, code string) *exec.Cmd {
 func TestTheStepsFromAnotherLock(t *testing.T) {
 	t.Parallel()
 	sample := func(t *testing.T, lang, begin, store string, pairs ...string) string {
-		return change(t, blocks(t, "guides/clients-migrating.md", lang, begin)[0], append(pairs, documented, store)...)
+		return change(t, blocks(t, "guides/migrating.md", lang, begin)[0], append(pairs, documented, store)...)
 	}
 	type worker struct {
 		start func() *exec.Cmd
@@ -115,7 +115,7 @@ func TestTheStepsFromAnotherLock(t *testing.T) {
 // A worker of the first deploy excludes the old workers, and those of the second deploy.
 func TestMigratingWithNestedLocks(t *testing.T) {
 	t.Parallel()
-	const page, name = "guides/clients-migrating.md", "lock:a%20b}🔒"
+	const page, name = "guides/migrating.md", "lock:a%20b}🔒"
 	for library, command := range map[string]func(*testing.T, string) *exec.Cmd{
 		"redis-py": func(t *testing.T, store string) *exec.Cmd {
 			requireModule(t, "redis")

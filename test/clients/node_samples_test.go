@@ -87,7 +87,7 @@ func TestTheOtherSamplesForNodeBearTwentyCallers(t *testing.T) {
 	imports, key := regexp.MustCompile(`(?m)^import .*\n`), regexp.MustCompile(`"(invoice/42|invoices|account/\d)"`)
 	payment := regexp.MustCompile(`console\.log\(.paying.*\);`)
 	for page, begin := range map[string]string{
-		"start/node.md": "import", "reference/clients.md": "import", "guides/clients-migrating.md": "import Redis from \"ioredis\";\nimport { Client",
+		"start/node.md": "import", "reference/clients.md": "import", "guides/migrating.md": "import Redis from \"ioredis\";\nimport { Client",
 	} {
 		for i, code := range blocks(t, page, "js", begin) {
 			t.Run(fmt.Sprint(page, "/", i), func(t *testing.T) {

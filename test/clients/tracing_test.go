@@ -86,10 +86,10 @@ exception: lock acquire UNSET, lock hold UNSET
 loss: lock acquire UNSET, lock hold ERROR
 `
 	inPython := func(t *testing.T, mode string) *exec.Cmd {
-		return python(t, "python-metrics", "-c", blocks(t, "guides/metrics.md", "python", "# tracing")[0]+pythonTraces, startOnRedis(t), mode)
+		return python(t, "python-metrics", "-c", tracingExample(t, "tracing.py")+pythonTraces, startOnRedis(t), mode)
 	}
 	inNode := func(t *testing.T, _ string) *exec.Cmd {
-		cmd := besideIORedis(t, blocks(t, "guides/metrics.md", "js", "// tracing")[0]+nodeTraces)
+		cmd := besideIORedis(t, tracingExample(t, "tracing.mjs")+nodeTraces)
 		must(t, os.Symlink(npmPackage(t, "clients-users", "@opentelemetry"), filepath.Join(cmd.Dir, "node_modules/@opentelemetry")))
 		cmd.Args = append(cmd.Args, startOnRedis(t))
 		return cmd
@@ -102,4 +102,11 @@ loss: lock acquire UNSET, lock hold ERROR
 			}
 		})
 	}
+}
+
+func tracingExample(t *testing.T, name string) string {
+	t.Helper()
+	code, err := os.ReadFile("../../examples/tracing/" + name)
+	must(t, err)
+	return string(code)
 }

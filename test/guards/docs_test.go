@@ -24,7 +24,7 @@ import (
 	"github.com/pawlock/pawl/redis/goredis"
 )
 
-// The code in docs/guides/fencing.md works: the holder of the lock can write, and after a later
+// The code in the fencing guides works: the holder of the lock can write, and after a later
 // holder has written, it can't. test/visitor checks that the samples of the document are
 // among the function bodies.
 func TestTheCodeInTheDocument(t *testing.T) {

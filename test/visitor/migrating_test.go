@@ -19,9 +19,15 @@ func TestWhatToWriteInsteadCompilesAndRuns(t *testing.T) {
 	ours := regexp.MustCompile("`((?:client|lease|errors|pawl)\\.[^`]+|Options\\.[^`]+|(?:pawl|trap) [^`]+)`")
 	program, script := instead, "set -e\nexec 2>&1\n"
 	names, commands := 0, 0
-	number := 0
+	number, section := 0, ""
 	for line := range strings.Lines(doc) {
 		number++
+		if heading, ok := strings.CutPrefix(line, "## "); ok {
+			section = strings.TrimSpace(heading)
+		}
+		if section == "Python and Node" {
+			continue // its names are not Go, and test/clients runs its samples
+		}
 		for _, m := range ours.FindAllStringSubmatch(line, -1) {
 			code := strings.ReplaceAll(m[1], `\|`, "|") // as a table has it
 			if strings.HasPrefix(code, "pawl ") || strings.HasPrefix(code, "trap ") {

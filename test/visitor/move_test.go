@@ -14,7 +14,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// moveThereAndBack follows docs/guides/troubleshooting.md from files to url, and on to other files.
+// moveThereAndBack follows docs/stores/README.md from files to url, and on to other files.
 // The old tokens are an hour ahead of the clock, so they fall on every store unless they are
 // carried over. program is that of buildPages.
 func moveThereAndBack(t *testing.T, program, url string) {
@@ -66,7 +66,7 @@ func moveThereAndBack(t *testing.T, program, url string) {
 	}
 }
 
-// A job under both locks, as in docs/guides/troubleshooting.md, excludes the clients of either store.
+// A job under both locks, as in docs/stores/README.md, excludes the clients of either store.
 // bin has the program pawl.
 func holdBothLocks(t *testing.T, bin string) {
 	const job = "#!/bin/sh\n" + `for url in "$OLD" "$NEW"; do env -i PATH="$PATH" HOME="$HOME" pawl run -n --url "$url" deploy true; echo $?; done`
@@ -75,7 +75,7 @@ func holdBothLocks(t *testing.T, bin string) {
 		t.Fatal(err)
 	}
 	script := "set -e\n"
-	for _, b := range blocks(read(t, "../..", "docs/guides/troubleshooting.md")) {
+	for _, b := range blocks(read(t, "../..", "docs/stores/README.md")) {
 		if b.lang == "sh" {
 			script += b.text
 		}

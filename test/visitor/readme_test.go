@@ -129,8 +129,8 @@ func TestTheSourceNamesPagesThatExist(t *testing.T) {
 
 // The messages and help texts of released programs name these pages, whatever today's source does.
 func TestThePagesThatReleasesNameCanBeFound(t *testing.T) {
-	for page := range strings.FieldsSeq(`guides/django.md guides/fencing.md guides/http.md guides/upgrading.md internals/protocol.md
-		reference/configuration.md start/node.md start/python.md stores/README.md stores/redlock.md`) {
+	for page := range strings.FieldsSeq(`guides/django.md guides/fencing.md guides/http.md guides/upgrading.md guides/upgrading-old.md
+		internals/protocol.md reference/configuration.md start/node.md start/python.md stores/README.md stores/redlock.md`) {
 		if _, err := os.Stat("../../docs/" + page); err != nil {
 			t.Error(err)
 		}
@@ -141,11 +141,11 @@ func TestThePagesThatReleasesNameCanBeFound(t *testing.T) {
 			t.Errorf("guarantees.md has no heading for #%s", heading)
 		}
 	}
-	// Releases before 0.5.0 name pages without a folder. upgrading-old.md has a link for each.
-	index := read(t, "../../docs", "guides/upgrading-old.md")
+	// Releases before 0.5.0 name pages without a folder. UPGRADING-OLD.md has a link for each.
+	index := read(t, "../..", "UPGRADING-OLD.md")
 	for page := range strings.FieldsSeq("choosing.md configuration.md fencing.md guarantees.md http.md install.md protocol.md redlock.md") {
 		if !strings.Contains(index, "["+page+"](") {
-			t.Errorf("upgrading-old.md does not say where %s is", page)
+			t.Errorf("UPGRADING-OLD.md does not say where %s is", page)
 		}
 	}
 }
@@ -172,8 +172,9 @@ func TestEveryDocumentIsInTheIndex(t *testing.T) {
 			t.Fatalf("got no documents: %v", err)
 		}
 		for _, name := range names {
-			name, _ = filepath.Rel("../../docs", name) // both are relative
-			if name != "README.md" && !strings.Contains(index, "]("+name+")") {
+			name, _ = filepath.Rel("../../docs", name)                           // both are relative
+			moved := strings.HasPrefix(read(t, "../../docs", name), "# Moved\n") // it only serves the messages of releases
+			if name != "README.md" && !moved && !strings.Contains(index, "]("+name+")") {
 				t.Errorf("docs/README.md does not list %s", name)
 			}
 		}

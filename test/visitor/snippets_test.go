@@ -28,7 +28,7 @@ func TestTheCodeInTheDocumentsIsTested(t *testing.T) {
 		t.Fatal(err)
 	}
 	var guides []string
-	for name := range strings.FieldsSeq("fencing.md fencing-sql.md metrics.md overload.md recipes.md") {
+	for name := range strings.FieldsSeq("fencing.md fencing-resources.md fencing-sql.md metrics.md overload.md recipes.md") {
 		guides = append(guides, filepath.Join(repo, "docs/guides", name))
 	}
 	for _, doc := range slices.Concat(adapters, guides) {
@@ -62,7 +62,7 @@ func TestTheGuidesQuoteTheirExamples(t *testing.T) {
 		{"leader.md", "go", "leader/main.go"},
 		{"cron.md", "ini", "nightly/nightly.service"},
 		{"cron.md", "yaml", "nightly/manifests.yaml"},
-		{"standby.md", "ini", "standby/worker.service"},
+		{"leader.md", "ini", "standby/worker.service"},
 	} {
 		quotes := slices.DeleteFunc(blocks(read(t, "../../docs/guides", c.page)), func(b block) bool { return b.lang != c.lang })
 		if len(quotes) != 1 || !strings.Contains(flat(read(t, "../../examples", c.example)), flat(quotes[0].text)) {
