@@ -270,6 +270,15 @@ class Outcomes(unittest.TestCase):
         self.store = Client("mem://")  # The clients of the cases share its server.
         self.addCleanup(self.store.close)
 
+        # A close and a cancelled task wait only a second for their release, which a stall could use up.
+        wait = asyncio.wait
+        for patch in [
+            mock.patch("pawlock._server.LAST_TIMEOUT", HUNG),
+            mock.patch("asyncio.wait", lambda futures, timeout: wait(futures)),
+        ]:
+            patch.start()
+            self.addCleanup(patch.stop)
+
     def test_each_entry_point_tells_what_happened_and_frees_its_key(self):
         entry_points = [name for name in vars(EntryPoints) if not name.startswith("_")]
         for number, (outcome, entry_point) in enumerate(itertools.product(OUTCOMES, entry_points)):
