@@ -272,12 +272,14 @@ func (k *claim) lose(err *LostError) {
 	k.end(k.client.fail("hold", k.Key, err))
 	k.queue.ended(l)
 	if f := k.client.opts.Observer.Lost; f != nil {
-		k.client.background(func() {
+		k.client.beginTask()
+		go func() {
+			defer k.client.endTask()
 			// Report the loss only after Observer.Acquired has been called. A lease that was handed over
 			// can be lost before the goroutine that receives it has woken up to make that call.
 			l.told.Wait()
 			f(l, err)
-		})
+		}()
 	}
 }
 

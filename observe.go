@@ -11,6 +11,10 @@ import (
 // Callbacks run on the goroutine where the event occurs, and some delay a lease's renewal
 // while they run. They must return quickly, and must not call the client. They may be
 // called concurrently.
+//
+// If a callback panics on the goroutine of your call, the client frees the key, and the panic
+// continues. No call of Released follows an Acquired that panicked. A panic on one of the client's
+// own goroutines crashes the program.
 type Observer struct {
 	// Acquiring is called at the start of Acquire, TryAcquire or [Client.Resume]. Acquired or
 	// NotAcquired follows, with the same context or one derived from it. Nested re-entrant

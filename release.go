@@ -62,11 +62,12 @@ func (l *Lease) Release(ctx context.Context) error {
 	}
 	if wake := k.queue.handOver(k, now); wake != nil {
 		k.mu.Unlock()
+		defer wake() // also if the observer panics
 		c.opts.Observer.released(l, now.At-l.began, nil)
-		wake()
 		return nil
 	}
 	k.term.Release(now)
+	c.beginStoreTask() // before k leaves the keeper, so that Close either finds k or waits for endRelease
 	k.end(ErrReleased)
 	k.releasing = make(chan struct{})
 	claim, end := k.kept(now), min(now.At+releaseTimeout, k.term.Deadline()+c.opts.Grace)
@@ -113,6 +114,7 @@ func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) er
 			c.releaseAgain(claim, sent, late, err)
 		})
 	}
+	c.endStoreTask() // after any retry has begun its own task, and before the observer, which might call Close
 	if !again {
 		c.opts.Observer.released(l, now-l.began, err)
 	}
@@ -145,11 +147,16 @@ func (k *claim) ended() error {
 		return k.released
 	}
 	if !k.gone {
-		k.gone = true
-		claim, late := k.kept(k.client.now()), k.late
-		k.client.background(func() { k.client.withdraw(claim, late) })
+		k.withdrawInBackground()
 	}
 	return k.client.fail("release", k.Key, k.lost)
+}
+
+// withdrawInBackground removes k, whose lease has ended, from the store. It is called with mu held.
+func (k *claim) withdrawInBackground() {
+	k.gone = true
+	claim, late := k.kept(k.client.now()), k.late
+	k.client.background(func() { k.client.withdraw(claim, late) })
 }
 
 // endClosed ends the lease because its client is being closed.

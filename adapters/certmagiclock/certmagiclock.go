@@ -79,10 +79,15 @@ func (s *Storage) TryLock(ctx context.Context, name string) (bool, error) {
 	}
 	lease, err := s.mutex(name).TryAcquire(ctx)
 	err = s.begin(name, h, lease, err)
-	if errors.Is(err, pawl.ErrHeld) {
+	switch {
+	case err == nil:
+		return true, nil
+	case errors.Is(err, ctx.Err()), errors.Is(err, pawl.ErrClosed):
+		return false, err // it includes the context's cause, which may be another lock's ErrHeld
+	case errors.Is(err, pawl.ErrHeld):
 		return false, nil
 	}
-	return err == nil, err
+	return false, err
 }
 
 // begin records the result of an acquire in h. After an error it removes the entry, and wakes the

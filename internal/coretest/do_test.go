@@ -3,94 +3,16 @@ package coretest_test
 import (
 	"context"
 	"errors"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
 )
 
 var errWork = errors.New("the work failed")
-
-// The error of the work comes first, and that of the release is never hidden
-// behind it, nor does it hide it.
-func TestDoJoinsTheErrors(t *testing.T) {
-	for _, work := range []error{nil, errWork} {
-		for _, lose := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
-				store := new(memory.Store)
-				c := newClient(t, memory.New(store), nil)
-				defer c.Close()
-				err := c.Mutex("k").Do(t.Context(), func(ctx context.Context, lease *pawl.Lease) error {
-					if lose {
-						if err := c.ForceRelease(ctx, "k", lease.ID(), ""); err != nil {
-							t.Error(err)
-						}
-						<-ctx.Done()
-						if !errors.Is(context.Cause(ctx), pawl.ErrLost) {
-							t.Errorf("cause: got %v, want ErrLost", context.Cause(ctx))
-						}
-					}
-					return work
-				})
-				if got := errors.Is(err, errWork); got != (work != nil) {
-					t.Errorf("work %v, lost %v: got %v", work, lose, err)
-				}
-				if got := errors.Is(err, pawl.ErrLost); got != lose {
-					t.Errorf("work %v, lost %v: got %v", work, lose, err)
-				}
-				if work == nil && !lose && err != nil {
-					t.Errorf("got %v, want nil", err)
-				}
-				if work != nil && !strings.HasPrefix(err.Error(), work.Error()) {
-					t.Errorf("got %q, want the error of the work first", err)
-				}
-				synctest.Wait()
-				wantFree(t, store, "k")
-			})
-		}
-	}
-}
-
-// Callers compare an error with ==, or look at its type.
-func TestASingleErrorIsNotWrapped(t *testing.T) {
-	type work = func(context.Context, *pawl.Lease) error
-	for name, do := range map[string]func(context.Context, *pawl.Client, work) error{
-		"Lock":     func(ctx context.Context, c *pawl.Client, f work) error { return c.Mutex("k").Do(ctx, f) },
-		"Election": func(ctx context.Context, c *pawl.Client, f work) error { return c.Election("k").Run(ctx, f) },
-		"Once": func(ctx context.Context, c *pawl.Client, f work) error {
-			_, err := c.Once("k", time.Second).Do(ctx, f)
-			return err
-		},
-		"Multi": func(ctx context.Context, c *pawl.Client, f work) error {
-			return c.Multi(c.Mutex("k")).Do(ctx, func(ctx context.Context, l pawl.MultiLease) error { return f(ctx, l[0]) })
-		},
-	} {
-		for _, tt := range []struct{ work, release error }{{errWork, nil}, {nil, errDown}, {errWork, errDown}} {
-			synctest.Test(t, func(t *testing.T) {
-				b := &backendtest.Faulty{Backend: memory.New(nil)}
-				b.Fail(tt.release, backendtest.Release)
-				c := newClient(t, b, nil)
-				defer c.Close()
-				err := do(t.Context(), c, func(context.Context, *pawl.Lease) error { return tt.work })
-				_, ours := err.(*pawl.Error)
-				switch {
-				case tt.release == nil && err != tt.work:
-					t.Errorf("%s: got a %T, want the very error of the work", name, err)
-				case tt.work == nil && !ours:
-					t.Errorf("%s: got a %T, want the very error of the release", name, err)
-				case tt.work != nil && !errors.Is(err, tt.work), tt.release != nil && !errors.Is(err, tt.release):
-					t.Errorf("%s: got %v, want %v and %v", name, err, tt.work, tt.release)
-				}
-				time.Sleep(time.Minute) // the release is being repeated
-			})
-		}
-	}
-}
 
 func TestDoWithoutTheLockDoesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -152,23 +74,6 @@ func TestDoEndsTheWorkWithTheCaller(t *testing.T) {
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want the deadline", err)
 		}
-		wantFree(t, store, "k")
-	})
-}
-
-func TestDoReleasesWhenTheWorkPanics(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := new(memory.Store)
-		c := newClient(t, memory.New(store), nil)
-		defer c.Close()
-		func() {
-			defer func() {
-				if got := recover(); got != "oh" {
-					t.Errorf("recovered %v, want the panic of the work", got)
-				}
-			}()
-			c.Mutex("k").Do(t.Context(), func(context.Context, *pawl.Lease) error { panic("oh") })
-		}()
 		wantFree(t, store, "k")
 	})
 }

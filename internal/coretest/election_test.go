@@ -161,39 +161,6 @@ func TestRunLeadsAgainAfterALoss(t *testing.T) {
 	})
 }
 
-// The loss of another lock is an error of the work: the leader still leads, and stops.
-func TestTheLossOfAnotherLockEndsRun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newClient(t, memory.New(nil), nil)
-		defer c.Close()
-		runs := 0
-		err := c.Election("k").Run(t.Context(), func(context.Context, *pawl.Lease) error {
-			runs++
-			return &pawl.LostError{Reason: "expired"}
-		})
-		if runs != 1 || !errors.Is(err, pawl.ErrLost) {
-			t.Errorf("got %d runs and %v, want one and its error", runs, err)
-		}
-	})
-}
-
-func TestRunReleasesWhenTheWorkPanics(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := new(memory.Store)
-		c := newClient(t, memory.New(store), nil)
-		defer c.Close()
-		func() {
-			defer func() {
-				if got := recover(); got != "oh" {
-					t.Errorf("recovered %v, want the panic of the work", got)
-				}
-			}()
-			c.Election("k").Run(t.Context(), func(context.Context, *pawl.Lease) error { panic("oh") })
-		}()
-		wantFree(t, store, "k")
-	})
-}
-
 // Never two lead at a time, and every candidate of a crowd has its turn.
 func TestOneLeadsAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -50,7 +50,7 @@ func TestOneQueuedRunCoversAllTriggers(t *testing.T) {
 func trigger(ctx context.Context, client *pawl.Client, work func(context.Context) error) error {
 	var held *pawl.HeldError
 	next, err := client.Mutex("sync/next").TryAcquire(ctx)
-	if errors.As(err, &held) && held.Holder.ID != "" {
+	if errors.As(err, &held) && held.Holder.ID != "" && ctx.Err() == nil {
 		return nil // the queued run has not started, so it will see this change
 	} else if err != nil {
 		return err // includes a blocked key that nobody holds

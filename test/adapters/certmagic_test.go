@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"math/big"
 	"os"
 	"os/exec"
@@ -180,4 +181,25 @@ func TestBorrowedNamesAreUnlocked(t *testing.T) {
 			}
 		}
 	})
+}
+
+// An errgroup cancels its context with the first error of its goroutines.
+func TestTryLockDoesNotTakeAnotherLocksErrorForAHolder(t *testing.T) {
+	for name, cause := range map[string]error{
+		"it was held":                       pawl.ErrHeld,
+		"its client closed while it waited": errors.Join(pawl.ErrClosed, pawl.ErrHeld),
+	} {
+		t.Run(name, func(t *testing.T) {
+			client, err := pawl.New(memory.New(nil), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer client.Close()
+			ctx, cancel := context.WithCancelCause(t.Context())
+			cancel(cause)
+			if got, err := certmagiclock.New(nil, client).TryLock(ctx, lockName); got || !errors.Is(err, cause) {
+				t.Errorf("got %t and %v, want the context's cause", got, err)
+			}
+		})
+	}
 }

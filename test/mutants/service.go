@@ -12,7 +12,7 @@ func serviceMutants() []mutant {
 		in("a late write has borrowed words", "fence/fenceredis/queue.go",
 			"strings.Clone(text)", "text", suite{"fence/fenceredis", "TestBorrowedStringsStayInALateWrite"}),
 		in("a single error is joined", "errors.go",
-			"return only", "return errors.Join(only)", suite{"internal/coretest", "TestASingleErrorIsNotWrapped"}),
+			"return only", "return errors.Join(only)", suite{"internal/coretest", "TestOutcomes"}),
 		in("a waiter waits for a subscription that has ended", "redis/subscriber.go",
 			"<-n.client.Done()", "<-context.Background().Done()", suite{"redis", "TestASubscriptionEndsWithItsClient"}),
 		in("a subscription outlasts its client", "redis/subscriber.go",

@@ -1,0 +1,126 @@
+package pawl
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// A shutdown tracks whether a client is closed, and the work that Close must wait for.
+//
+// The first Close waits for all tasks. A further Close waits only for those that may still send a
+// request to the store, because its caller may be one of the others: an Observer.Lost.
+type shutdown struct {
+	closing atomic.Bool     // Close was called
+	closed  context.Context // ends when Close is called
+	close   context.CancelFunc
+
+	tasks atomic.Int64  // the store tasks, and the running calls of Observer.Lost
+	idle  chan struct{} // signalled when tasks reaches 0
+
+	storeTasks   atomic.Int64    // the running acquires, releases and withdrawals
+	storeSettled context.Context // ends when storeTasks reaches 0, or the first Close gives up
+	settleStore  context.CancelFunc
+}
+
+// open prepares s for use.
+func (s *shutdown) open() {
+	s.closed, s.close = context.WithCancel(context.Background())
+	s.storeSettled, s.settleStore = context.WithCancel(context.Background())
+	s.idle = make(chan struct{}, 1)
+	s.beginStoreTask() // ends when Close has released all leases, so that no counter reaches 0 before that
+}
+
+// closeTimeout bounds how long Close waits for claims to be withdrawn.
+const closeTimeout = 5 * time.Second
+
+// Close shuts the client down. Waiting calls return [ErrClosed]. Every lease that is still
+// held is cancelled with a [*LostError] whose reason is "closed", and is released. Close
+// does not wait for work running under a lease, so call it after that work has returned.
+//
+// Close waits up to 5 seconds for the store to confirm the releases, including those that a Release
+// or an earlier Close has begun. Its error names the locks that it could not release, which expire
+// after their TTL. The backend and its connections stay open, because the caller owns them. Close
+// the backend next, and then its connections.
+func (c *Client) Close() error {
+	if c.closing.Swap(true) {
+		// The process may exit when this call returns, so don't overtake the first call. If that is
+		// over, leave the channel alone: it may belong to a testing/synctest bubble that has ended.
+		if c.storeTasks.Load() > 0 {
+			<-c.storeSettled.Done()
+		}
+		return nil
+	}
+	defer c.settleStore()
+	c.close()
+
+	claims := c.keeper.all()
+	failed := make([]error, len(claims))
+	var releases sync.WaitGroup
+	for i, k := range claims {
+		releases.Go(func() { failed[i] = k.endClosed() })
+	}
+	go func() {
+		releases.Wait()
+		c.endStoreTask()
+	}()
+
+	timer := time.NewTimer(closeTimeout)
+	defer timer.Stop()
+	select {
+	case <-c.idle:
+		return errors.Join(failed...)
+	case <-timer.C:
+		return errors.New("pawl: close: the store did not confirm every release within 5s; the remaining locks will expire after their TTL")
+	}
+}
+
+// whileOpen returns a context that ends with ctx, or with [ErrClosed] when c is closed.
+func (c *Client) whileOpen(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(c.closed, func() { cancel(ErrClosed) })
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
+}
+
+// background runs f as a store task, on its own goroutine. It runs f even after Close, because
+// f cleans up.
+func (s *shutdown) background(f func()) {
+	s.beginStoreTask()
+	go func() {
+		defer s.endStoreTask()
+		f()
+	}()
+}
+
+// beginStoreTask registers work that every Close must wait for, until the matching call of
+// endStoreTask. That includes acquires, because one that Close interrupts may still have to withdraw
+// its claim.
+func (s *shutdown) beginStoreTask() {
+	s.beginTask()
+	s.storeTasks.Add(1)
+}
+
+func (s *shutdown) endStoreTask() {
+	if s.storeTasks.Add(-1) == 0 {
+		s.settleStore()
+	}
+	s.endTask()
+}
+
+// beginTask registers work that the first Close must wait for, until the matching call of endTask.
+func (s *shutdown) beginTask() { s.tasks.Add(1) }
+
+func (s *shutdown) endTask() {
+	if s.tasks.Add(-1) > 0 {
+		return
+	}
+	select {
+	case s.idle <- struct{}{}:
+	default: // the channel already has an unread signal. That happens if more work ran after Close, and tasks reached 0 again
+	}
+}

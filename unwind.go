@@ -1,0 +1,60 @@
+package pawl
+
+// An observer may panic on its caller's goroutine, and the program may recover, as net/http does. The
+// caller then has no lease or handle with which to free the key, so the functions here do that while
+// the panic continues. They never call the observer on that goroutine, because it could block on a
+// mutex that the panic has left locked.
+
+// unwind takes w out of the client's queue and the store's, and discards its lease. The argument l is
+// that lease, or nil if w had none when the panic began.
+func (w *waiter) unwind(l *Lease) {
+	if l == nil {
+		l = w.leaveClientQueue()
+	}
+
+	switch {
+	case l == nil:
+		w.withdraw()
+	case w.lock.resumed: // as after any failed Resume, the key stays locked, so that the handle stays usable
+	default:
+		l.discard()
+	}
+}
+
+// leaveClientQueue takes w out of the client's queue, if it is still there. It returns the lease that
+// was handed over to w meanwhile, or nil.
+func (w *waiter) leaveClientQueue() *Lease {
+	neverQueuedOrLeft := w.turn == nil
+	if neverQueuedOrLeft || w.queue.leave(w) {
+		return nil
+	}
+
+	<-w.turn // another goroutine has dequeued w, and is about to close w.turn
+	w.queue.resign(w)
+	if w.handed != nil {
+		w.handed.told.Done() // Observer.Acquired will never be called, so a report of a loss must not wait for it
+	}
+	return w.handed
+}
+
+// discard ends l, which no caller has received, and frees its key in the background.
+func (l *Lease) discard() {
+	k := l.claim
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if l.cause != nil {
+		return // it was lost, or Close has released it
+	}
+
+	k.term.Release(k.client.now())
+	k.end(ErrReleased)
+	k.queue.ended(l)
+	k.withdrawInBackground()
+}
+
+// withdrawDetached frees the key of a detached claim whose handle no caller has received.
+func (k *claim) withdrawDetached() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.withdrawInBackground()
+}
