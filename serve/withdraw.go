@@ -33,3 +33,21 @@ func (h *Handler) withdraw(c driver.Claim, outcome error) {
 		h.withdrawals.Do(c.TTL, release)
 	}()
 }
+
+// endBehindAttempts is like end, for a claim that may have attempts in flight. An attempt continues
+// after its caller has hung up, and the store may execute it after the release.
+func (h *Handler) endBehindAttempts(c driver.Claim) error {
+	inFlight := h.inFlight.of(c.ID)
+
+	// Don't wait for the attempts yet: one may already hold the key, and have lost its response.
+	err := h.end(c)
+	confirmed := err == nil || errors.Is(err, driver.ErrLost)
+	if len(inFlight) == 0 || !confirmed {
+		return err
+	}
+
+	for _, returned := range inFlight {
+		<-returned // at most the attempt's timeout, after which the store grants nothing
+	}
+	return h.end(c)
+}
