@@ -1,6 +1,7 @@
 package rueidis_test
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"net"
@@ -237,5 +238,41 @@ func TestAUserWithoutPingKeepsItsSubscription(t *testing.T) {
 		}
 		_, err := sub.Receive(t.Context())
 		return err
+	})
+}
+
+// A terseConn removes the command's name from each NOPERM, as some servers do.
+type terseConn struct{ net.Conn }
+
+func (c terseConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	copy(b, bytes.ReplaceAll(b[:n], []byte("'ping'"), []byte("wanted")))
+	return n, err
+}
+
+func TestAUserWithoutPingSurvivesADenialThatNamesNoCommand(t *testing.T) {
+	inOwnProcess(t, func() {
+		s := testserver.StartRedis(t, testserver.RedisOptions{})
+		terse := func(o *rueidis.ClientOption) {
+			o.DialCtxFn = func(ctx context.Context, addr string, d *net.Dialer, _ *tls.Config) (net.Conn, error) {
+				conn, err := d.DialContext(ctx, "tcp", addr)
+				if err != nil {
+					return nil, err
+				}
+				return terseConn{conn}, nil
+			}
+		}
+		node := pipeliningNode(t, s, withoutPing(s), terse)
+		pin(t, node).Close()
+
+		sub := subscribe(t, node)
+		defer sub.Close()
+		if err := sub.Unsubscribe(t.Context(), "pawl:wake:test"); err != nil {
+			t.Fatal(err)
+		}
+		if m, err := sub.Receive(t.Context()); err == nil {
+			t.Errorf("got %+v, want that the subscription fails", m)
+		}
+		wantWorkingPool(t, node)
 	})
 }

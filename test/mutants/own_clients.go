@@ -17,7 +17,7 @@ func ownClientMutants() []mutant {
 		in("the PING after WAIT is ignored", conn, " || !reusable(answers[1]), answers[1].Error() == nil", ", true", rueidis("TestAConnectionIsNotReturnedAfterAWaitOnAFullDisk")),
 		in("a denied PING after WAIT counts", conn, "answers[1].Error() == nil", "true", rueidis("TestAUserWithoutPingSurvivesABusyServer")),
 		in("a denied PING hides BUSY", "redis/rueidis/unsubscribe.go", `do(own.B().Eval().Script("return 1").Numkeys(0).Build())`, "rueidis.RedisResult{}", rueidis("TestAUserWithoutPingSurvivesABusyServer")),
-		in("a denied PING ends a subscription", "redis/rueidis/unsubscribe.go", `errorCode(answer) == "NOPERM"`, "false", rueidis("TestAUserWithoutPingKeepsItsSubscription")),
+		in("a denied PING ends a subscription", "redis/rueidis/unsubscribe.go", `errorCode(answer) != "NOPERM"`, "true", rueidis("TestAUserWithoutPingKeepsItsSubscription")),
 		in("a late connection gets no PING", "redis/rueidis/deadline.go", "returnIfReusable(l.own, l.giveBack)", "l.giveBack()", rueidis("TestALateConnectionIsNotReturnedToAFullDisk")),
 		in("an ignored quarantine is only a note", "redis/check_settings.go", `f.number("cluster_enabled") != 1`, "false",
 			suite{"redis/goredis", "TestCheckWarnsThatAClusterClientOnSentinelIgnoresTheQuarantine"}),
