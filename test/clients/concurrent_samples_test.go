@@ -68,6 +68,9 @@ func addDot() {
 }
 `
 
+// fastLink leaves out the debug information, which takes much of the time of a link.
+const fastLink = "-ldflags=-w"
+
 // buildGoSample builds the files of a main package, with the modules of the workspace.
 func buildGoSample(t *testing.T, files ...string) string {
 	dir := t.TempDir()
@@ -77,7 +80,7 @@ func buildGoSample(t *testing.T, files ...string) string {
 	paths, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	must(t, err)
 	program := filepath.Join(dir, "sample")
-	output(t, exec.CommandContext(t.Context(), "go", append([]string{"build", "-o", program}, paths...)...))
+	output(t, exec.CommandContext(t.Context(), "go", append([]string{"build", fastLink, "-o", program}, paths...)...))
 	return program
 }
 

@@ -76,23 +76,27 @@ func TestTheNestJSExample(t *testing.T) {
 	e := nestJSExample(t)
 	t.Run("features", func(t *testing.T) { testExample(t, e) })
 	testFaults(t, e)
-	t.Run("mistakes", func(t *testing.T) { testNestJSMistakes(t, e) })
 	t.Run("password", func(t *testing.T) {
 		_, url := startProductionRedis(t)
 		wantResponse(t, e.deploy(t).start("REDIS_URL="+url, "PAWL_PASSWORD=secret").increment(1), "200")
 	})
-	t.Run("hung job", func(t *testing.T) { testHungJob(t, e.edited(t, "HOLD_MS = 60_000", "HOLD_MS = 1000")) })
+	t.Run("edited", func(t *testing.T) { // Both tests use one copy, because each copy is compiled.
+		e := e.edited(t, append(nestJSMistakes(t, e), "HOLD_MS = 60_000", "HOLD_MS = Number(process.env.HOLD_MS ?? 60_000)")...)
+		t.Run("mistakes", func(t *testing.T) { testMistakes(t, e, "intercepted", "hasty") })
+		t.Run("hung job", func(t *testing.T) { testHungJob(t, e, "HOLD_MS=1000") })
+	})
 }
 
 // testHungJob checks that a report that hangs stops renewing its lock.
-func testHungJob(t *testing.T, e example) {
+func testHungJob(t *testing.T, e example, env ...string) {
 	d := e.deploy(t)
-	s := d.start()
+	s := d.start(env...)
 	defer d.blockWrites("report")()
 	polltest.Until(t, "the job loses its lock", func() bool { return s.metric(`pawl_lost_total{class="report",reason="max-hold"`) > 0 })
 }
 
-func testNestJSMistakes(t *testing.T, e example) {
+// nestJSMistakes returns the replacements that prepare e for testMistakes.
+func nestJSMistakes(t *testing.T, e example) []string {
 	const last, fence = `  @Get("metrics")`, `await lease.fence(manager, "postgres");`
 	interceptor := blocks(t, "guides/frameworks.md", "ts", "import type")[0]
 	// The guide's trap: run gets the Observable, and does not wait for it.
@@ -101,12 +105,12 @@ func testNestJSMistakes(t *testing.T, e example) {
 	unfenced := change(t, e.excerpt(t, "  @Post(", last), fence, "", "fenced", "locked")
 	unlocked := change(t, e.excerpt(t, "  @Post(", "\n\n"), "this.fenced(`counter/${id}`, ", "this.db.transaction(")
 	route := func(name, code string) string { return change(t, code, "increment", name) + "\n" }
-	testMistakes(t, e.edited(t,
-		"@Controller()", `import { UseInterceptors } from "@nestjs/common";`+"\n"+interceptor+hasty+"@Controller()",
-		last, route("unlocked", unlocked)+route("unfenced", unfenced)+
-			"@UseInterceptors(LockInterceptor)"+route("intercepted", unlocked)+"@UseInterceptors(HastyInterceptor)"+route("hasty", unlocked)+last,
+	return []string{
+		"@Controller()", `import { UseInterceptors } from "@nestjs/common";` + "\n" + interceptor + hasty + "@Controller()",
+		last, route("unlocked", unlocked) + route("unfenced", unfenced) +
+			"@UseInterceptors(LockInterceptor)" + route("intercepted", unlocked) + "@UseInterceptors(HastyInterceptor)" + route("hasty", unlocked) + last,
 		"REPORT_SECONDS * 1000 / 2", "REPORT_SECONDS * 1000",
-	), "intercepted", "hasty")
+	}
 }
 
 // testExample tests two processes of the unchanged service. The first one installs it.

@@ -37,11 +37,14 @@ func TestTheRootManifestMatchesTheNodePackage(t *testing.T) {
 }
 
 // gitRepository returns the URL of a repository with the files of the checkout that an install reads.
+// npm runs the script "prepare" twice in its clone, so this copy of the script skips the second build.
 func gitRepository(t *testing.T) string {
 	testserver.Require(t, "git", "git")
 	dir := t.TempDir()
 	output(t, exec.Command("bash", "-ec", `tar -C ../.. -c --exclude={node_modules,dist,build} .gitignore package.json LICENSE clients | tar -C "$0" -x
 		cd "$0"
+		manifest=$(sed 's|"prepare": "|&test -d clients/node/dist \&\& exit; |' package.json)
+		echo "$manifest" >package.json
 		export GIT_CONFIG_GLOBAL=/dev/null
 		git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -qm test`, dir))
 	return "file://" + dir

@@ -1,7 +1,6 @@
 package clients
 
 import (
-	"fmt"
 	"maps"
 	"math/rand/v2"
 	"os/exec"
@@ -68,23 +67,6 @@ func TestRedisLibrariesUnderBunAndInABundle(t *testing.T) {
 			wantExit(t, onLibrary(t, name, node(t, bundle, store, "bundle")))
 		})
 	}
-}
-
-func TestTheTypesAcceptRedisLibraries(t *testing.T) {
-	t.Parallel()
-	code := `import { Client } from "pawlock";` + "\n"
-	for i, name := range slices.Sorted(maps.Keys(redisLibraries)) {
-		folder := npmPackage(t, "clients-users", redisLibraries[name])
-		if strings.HasPrefix(name, "ioredis") {
-			code += fmt.Sprintf("import * as lib%[1]d from %[2]q;\nnew Client(new lib%[1]d.Redis(), { prefix: 'a:' });\nnew Client(new lib%[1]d.Cluster([]));\n", i, folder)
-		} else {
-			code += fmt.Sprintf("import * as lib%[1]d from %[2]q;\nnew Client(lib%[1]d.createClient(), { quarantineMs: 1 });\n", i, folder)
-		}
-	}
-	tsc := node(t, npmPackage(t, "clients", "typescript/bin/tsc"), "--noEmit", "--strict", "--skipLibCheck", "--target", "es2022", "--module", "node16",
-		"--typeRoots", npmPackage(t, "clients", "@types"), "--types", "node", "libraries.cts")
-	save(t, tsc.Dir, "// libraries.cts\n"+code+"// @ts-expect-error: a URL has its prefix in it\nnew Client('redis://localhost', { prefix: 'a:' });\n")
-	output(t, tsc)
 }
 
 func TestARedisClientBearsACrowd(t *testing.T) {

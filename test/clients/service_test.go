@@ -36,7 +36,7 @@ type example struct {
 
 func goExample(t *testing.T) example {
 	testserver.Require(t, "postgres", "psql")
-	e := copyExample(t, "gohttp", "main.go", "", "GOWORK=off", "GOFLAGS="+os.Getenv("GOFLAGS")+" -ldflags=-w") // links faster
+	e := copyExample(t, "gohttp", "main.go", "", "GOWORK=off")
 	e.held, e.stale, e.exit = "409 lock held", "503 lock lost or unavailable", "<nil>"
 	// Point the copy at the clone, as its go.mod tells users to.
 	clone, err := filepath.Abs("../..")
@@ -60,13 +60,30 @@ func nestJSExample(t *testing.T) example {
 	testserver.Require(t, "postgres", "psql")
 	npmPackage(t, "clients-nestjs", "") // npm's cache has the packages then
 	bin := filepath.Dir(testserver.Conda(t, "node-newest", "node"))
-	return copyExample(t, "nestjs", "src/main.ts", "node", "PATH="+bin+":"+os.Getenv("PATH"),
+	e := copyExample(t, "nestjs", "src/main.ts", "", "PATH="+bin+":"+os.Getenv("PATH"),
 		"npm_config_prefer_offline=true", "npm_config_audit=false", "npm_config_update_notifier=false")
+	copyCompiledNodePackage(t, filepath.Join(e.clone, "clients/node"))
+	return e
+}
+
+// copyCompiledNodePackage fills dir with a stand-in for clients/node, whose build only copies the code that
+// the other tests use. Like the real one, it has no code until npm has installed its devDependencies and
+// has run its script "prepack".
+func copyCompiledNodePackage(t *testing.T, dir string) {
+	installed := filepath.Join(node(t).Dir, "node_modules/pawlock")
+	output(t, exec.Command("bash", "-ec", `mkdir -p "$1"; cd "$1"
+		cp -r "$0" compiled
+		mv compiled/package.json .
+		echo {} >compiled/package.json
+		npm pkg delete devDependencies
+		npm pkg set devDependencies.compiled=file:compiled scripts.prepack='cp -r node_modules/compiled/dist node_modules/compiled/esm .'
+		npm install --package-lock-only --offline --no-audit --no-update-notifier`, installed, dir))
 }
 
 // copyExample copies the parts of the clone that a service's start command uses.
 func copyExample(t *testing.T, name, source, client string, env ...string) example {
 	e := example{name: name, source: source, clone: t.TempDir(), env: env, held: "409 LockHeldError", stale: "503 StaleTokenError"}
+	e.env = append(e.env, "GOFLAGS="+os.Getenv("GOFLAGS")+" "+fastLink)
 	e.exit = "signal: terminated" // uvicorn and Nest raise the signal again after their shutdown
 	output(t, exec.Command("bash", "-ec", `cd ../..
 		tar -c --exclude={node_modules,dist,build,.venv} "examples/$1" ${2:+"clients/$2"} | tar -C "$0" -x
