@@ -37,7 +37,7 @@ func pythonEndingMutants() []mutant {
 
 		in("a multi expires during its release", "_multi.py", "if lease._stop(to_release=True):\n                    releases.callback(lease._release, began, None)",
 			"if not lease._released:\n                    releases.callback(lease.release)", multi),
-		in("an expired lease gets a long timeout", lease, "if _clock.now() >= self._end:\n            return LAST_TIMEOUT", "if False:\n            return LAST_TIMEOUT", multi),
+		in("an expired lease gets a long timeout", lease, "if _clock.now() >= self._expires_at:\n            return LAST_TIMEOUT", "if False:\n            return LAST_TIMEOUT", multi),
 
 		in("an exit hides a loss", "_held.py", "            self._warn_of_hidden_loss(error)\n", "", outcomes),
 		in("an exit in a task hides a loss", "_tasks.py", "if isinstance(interrupt, SystemExit):", "if False:", outcomes),

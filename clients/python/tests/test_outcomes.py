@@ -290,7 +290,7 @@ class Outcomes(unittest.TestCase):
             Client("mem://") as client,
             mock.patch.object(_mistakes, "_warned", set()),
             mock.patch("logging.Logger.warning") as log,
-            mock.patch("pawlock._lease.Lease._warn"),
+            mock.patch("pawlock._lease.Lease._log_loss"),
         ):
             work = Work(client, key, want.steps)
             got = result_or_error(getattr(EntryPoints(work), entry_point))

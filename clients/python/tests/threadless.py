@@ -104,7 +104,7 @@ def patient_claims(poll):
 
     def init(claim, *args, original=_claim.Claim.__init__):
         original(claim, *args)
-        claim._poll, claim._timeout = poll, HUNG
+        claim._longest_poll, claim._response_timeout = poll, HUNG
 
     return mock.patch.object(_claim.Claim, "__init__", init)
 
@@ -193,7 +193,7 @@ async def a_grant_is_renewed_while_its_loop_is_blocked():
     rival = mutex("k").acquire()
     task = asyncio.create_task(mutex("k", ttl=12).acquire_async())
     await until(lambda: link() and in_flight())
-    with spy(pawlock.Lease, "_renew") as renew:
+    with spy(pawlock.Lease, "_renew_automatically") as renew:
         rival.release()
         eventually(lambda: renew.called)
     await (await task).release_async()

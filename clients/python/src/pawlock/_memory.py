@@ -50,4 +50,4 @@ class MemoryClient(Client):
             order = {"key": key, "holder": holder["holder"], "why": "a test called lose"}
             self._server.send("force-release", key, order, LOOK_TIMEOUT)
         for lease in leases:
-            lease._renew()
+            lease._renew_automatically()

@@ -50,7 +50,7 @@ class MultiLease(Held):
         give_up = _clock.now() + min(lease._renew_timeout() for lease in self)
         failure: PawlError | None = None
         # In this order, a retry begins with the locks that the last call has left out.
-        for lease in sorted(self, key=lambda lease: lease._end):
+        for lease in sorted(self, key=lambda lease: lease._expires_at):
             if (left := give_up - _clock.now()) <= 0:
                 why = f"renew {lease.key!r}: the other locks of the multi took too long. Try again"
                 failure = failure or UnavailableError(why)
