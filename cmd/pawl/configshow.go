@@ -96,6 +96,7 @@ func (p *program) settingRows(cmd *cobra.Command) []settingRow {
 		v, ok := p.values[s]
 		switch {
 		case ok:
+			p.warnIfRejected(run, s, v)
 		case s == "url":
 			v = value{[]string{""}, "default"}
 			if target, err := open.Default(); err == nil {
@@ -150,4 +151,16 @@ func redacted(raws []string) string {
 		shown = append(shown, text)
 	}
 	return strings.Join(shown, " ")
+}
+
+// warnIfRejected warns if the command run would reject v as the value of s. It is only a warning,
+// because pawl config show must also show a configuration that does not work.
+func (p *program) warnIfRejected(run *cobra.Command, s config.Setting, v value) {
+	flag := run.Flags().Lookup(string(s))
+	if flag == nil {
+		return
+	}
+	if err := flag.Value.Set(v.text[0]); err != nil {
+		p.note("warning: pawl run rejects %s: %v", v.origin(s), err)
+	}
 }

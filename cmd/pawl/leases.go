@@ -56,6 +56,7 @@ func (p *program) acquire(s *store, r request, signals <-chan os.Signal) (*lease
 	case err == nil:
 		return &leases{all, s, ttl}, nil
 	case errors.As(err, &stop):
+		p.keepDue(r, &leases{all, s, ttl})
 		return nil, stoppedBy(stop.Signal)
 	case errors.As(err, &why) && classify(why.Kind) != exitBusy:
 		return nil, fail(classify(why.Kind), "%v. %s", err, r.purpose)

@@ -89,9 +89,10 @@ func (e *Events) tell(v event) {
 }
 
 // Close waits until all buffered events have been written, or until the given timeout has passed.
-func (e *Events) Close(patience time.Duration) {
+// It returns the first write error.
+func (e *Events) Close(patience time.Duration) error {
 	if e == nil {
-		return
+		return nil
 	}
 	e.mu.Lock()
 	if e.lines != nil {
@@ -101,7 +102,9 @@ func (e *Events) Close(patience time.Duration) {
 	e.mu.Unlock()
 	select {
 	case <-e.ended:
+		return e.failed
 	case <-time.After(patience):
+		return nil
 	}
 }
 

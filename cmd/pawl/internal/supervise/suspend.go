@@ -59,8 +59,9 @@ func yours(locks int) string {
 // A toleration records what the job has done about a lost lock when --on-lost lets the command
 // keep running.
 type toleration struct {
-	warned bool // LostSignal has been sent to the command
-	told   bool // the loss has been reported to the user
+	warned         bool // LostSignal has been sent to the command's processes
+	reachedCommand bool // the command itself was still running then
+	told           bool // the loss has been reported to the user
 }
 
 // mayGoOn reports whether the command may keep running: either the leases have enough time left,
@@ -79,6 +80,8 @@ func (j *Job) mayGoOn() bool {
 	warning := ""
 	if j.OnLost == "signal" && !j.tolerant.warned {
 		j.tolerant.warned = true
+		_, exited := j.tree.Ended()
+		j.tolerant.reachedCommand = !exited
 		j.tree.Signal(j.LostSignal)
 		warning = ": " + signalName(j.LostSignal) + " sent"
 		if lost == nil {

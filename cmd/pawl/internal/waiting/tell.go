@@ -2,6 +2,7 @@ package waiting
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,6 +11,8 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
+	"github.com/pawlock/pawl/internal/retry"
+	"github.com/pawlock/pawl/redis"
 )
 
 // tellWaiting prints who holds the lock, and reports whether it has printed anything.
@@ -25,7 +28,8 @@ func tellWaiting(ctx context.Context, s *store, r Request, began time.Time) (tol
 		why := plain.Text(fault.Reason(err)) + shortTTLAdvice(r.Options.TTL, err)
 		r.Note("cannot %s %s: %s; still trying", fault.Cannot(err), s.name, why)
 	}
-	for outage := false; ; {
+	toldTrouble := make(map[troubleKind]bool)
+	for {
 		select {
 		case <-ctx.Done():
 			return told
@@ -36,8 +40,8 @@ func tellWaiting(ctx context.Context, s *store, r Request, began time.Time) (tol
 		}
 		seen := s.seen()
 		switch {
-		case seen.held == nil && seen.trouble != nil && !outage:
-			outage = true
+		case seen.held == nil && seen.trouble != nil && !toldTrouble[kindOf(seen.trouble)]:
+			toldTrouble[kindOf(seen.trouble)] = true
 			tellTrouble(seen.trouble)
 			fallthrough
 		case seen.held == nil, r.Wait == 0:
@@ -60,6 +64,26 @@ func tellWaiting(ctx context.Context, s *store, r Request, began time.Time) (tol
 		}
 		timer.Reset(pause)
 	}
+}
+
+// A troubleKind is a state of a store that grants nothing. A restart can pass through all of them, and
+// the last takes longest. Each gets its own message, or the store would seem to be still down.
+type troubleKind int
+
+const (
+	outage      troubleKind = iota
+	starting                // the store is loading its data, or Redlock's nodes are in quarantine
+	quarantined             // a single Redis is in quarantine
+)
+
+func kindOf(trouble error) troubleKind {
+	if _, ok := errors.AsType[*redis.QuarantineError](trouble); ok {
+		return quarantined
+	}
+	if errors.Is(trouble, retry.ErrEnding) {
+		return starting
+	}
+	return outage
 }
 
 // before returns the locks of r that are acquired before key.

@@ -16,10 +16,12 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/storehttp"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
+	"github.com/pawlock/pawl/redis"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -110,6 +112,34 @@ func TestAStoreThatNeverAnswersEndsTheWaiting(t *testing.T) {
 			if took > want+lookTimeout/2 || !strings.HasSuffix(why.Text, " in "+want.String()+")") || !fault.Outage(why.Kind) || !slices.Equal(notes, []string{"400ms cannot reach mem://: EOF; still trying"}) {
 				t.Errorf("got %q and %q after %v, want one note and an outage after %v", notes, why, took, want)
 			}
+		})
+	}
+}
+
+func TestAWaiterTellsOfEachStageOfARestart(t *testing.T) {
+	loading := retry.Mark(fmt.Errorf("%w: LOADING", driver.ErrRefused), retry.ErrEnding)
+	for _, test := range []struct {
+		name   string
+		stages []error // each lasts 3 s, and the last forever
+		want   []string
+	}{
+		{"a quarantine", []error{io.EOF, &redis.QuarantineError{Left: time.Hour}}, []string{"EOF", "in quarantine for"}},
+		{"a quarantine without an end", []error{io.EOF, new(redis.QuarantineError)}, []string{"EOF", "until it is reseeded"}},
+		{"data to load", []error{io.EOF, loading, &redis.QuarantineError{Left: time.Hour}}, []string{"EOF", "LOADING", "in quarantine for"}},
+		{"another error of the outage", []error{io.EOF, io.ErrUnexpectedEOF, loading}, []string{"EOF", "LOADING"}},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				defer time.Sleep(time.Minute) // the client goes on closing until the process ends
+				began := time.Now()
+				b := &backendtest.Faulty{Backend: memory.New(nil), OnAcquire: func(context.Context, driver.Claim) (driver.Grant, error) {
+					stage := int(time.Since(began) / (3 * time.Second))
+					return driver.Grant{}, test.stages[min(stage, len(test.stages)-1)]
+				}}
+				if notes, _, _ := giveUp(t, b, 20*time.Second); !slices.EqualFunc(notes, test.want, strings.Contains) {
+					t.Errorf("got %q, want one note for each of %q", notes, test.want)
+				}
+			})
 		})
 	}
 }
