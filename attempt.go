@@ -21,7 +21,7 @@ type attemptResult struct {
 	grant       driver.Grant
 	err         error         // the store's error, or a timeout
 	sent        term.Instant  // read before the request was sent; a lease counts from here
-	priorOutage time.Duration // how long the store had been failing while this attempt waited to be sent: see awaitAttempt
+	priorOutage time.Duration // how long the store had been failing while this attempt waited to be sent: see awaitAdmission
 }
 
 // attempt sends one acquire request for w's claim. If it returns an error, w has given up without a
@@ -32,14 +32,14 @@ func (w *waiter) attempt() (attemptResult, error) {
 		return attemptResult{}, w.giveUp(err)
 	}
 	timeout := min(c.opts.TTL/3, attemptTimeout)
-	turn, err := w.awaitAttempt(timeout)
+	admission, err := w.awaitAdmission(timeout)
 	if err != nil {
 		return attemptResult{}, err
 	}
 	if w.standIn != nil {
 		timeout = min(timeout, w.standIn.timeout())
 	}
-	queued, outage := turn.Waited()
+	queued, outage := admission.Waited()
 	// The waiter gives up once an outage has lasted too long, counted from w.answer.since. Time spent
 	// waiting for the client's concurrency limit is no outage if the store was responding to other
 	// attempts, so move that start forward by as much.
@@ -48,11 +48,11 @@ func (w *waiter) attempt() (attemptResult, error) {
 	if w.leaving.due {
 		ctx, claim.Queue = withoutDeadline{ctx}, false
 	}
-	claim.Block = w.queue.block(w)
+	claim.Block = w.queue.blockSize(w)
 	w.attempts++
 	sent := c.now()
 	r, pending := workers.AskUntil(ctx, c.closed.Done(), c.workers, timeout, func(ctx context.Context) (driver.Grant, error) {
-		return turn.Acquire(ctx, c.backend, claim)
+		return admission.Acquire(ctx, c.backend, claim)
 	})
 	if err := w.stopped(); pending != nil && err != nil {
 		w.withdrawInFlight(pending, c.at(r.Deadline))
@@ -75,9 +75,9 @@ type multiStep struct {
 	index, locks int
 }
 
-// awaitAttempt waits until the client's limit on concurrent attempts lets w send an attempt with
+// awaitAdmission waits until the client's limit on concurrent attempts lets w send an attempt with
 // the given timeout. If it returns an error, w has given up.
-func (w *waiter) awaitAttempt(timeout time.Duration) (*attempts.Turn, error) {
+func (w *waiter) awaitAdmission(timeout time.Duration) (*attempts.Turn, error) {
 	c := w.lock.client
 	if c.limit == nil {
 		return nil, nil
@@ -100,19 +100,19 @@ func (w *waiter) awaitAttempt(timeout time.Duration) (*attempts.Turn, error) {
 	case w.attempts > 0, call.Value(leaseKey{}) != nil:
 		r.Kind = attempts.Begun
 	}
-	turn, err := c.limit.Wait(w.ctx, r)
+	admission, err := c.limit.Wait(w.ctx, r)
 	if err == nil {
-		return turn, nil
+		return admission, nil
 	}
 	switch why := w.stopped(); {
-	case why != nil && (w.attempts > 0 || w.queue.taken()):
+	case why != nil && (w.attempts > 0 || w.queue.keyIsHeld()):
 		return nil, w.giveUp(why)
 	case errors.Is(why, ErrClosed):
 		return nil, why
 	case why != nil:
 		return nil, fmt.Errorf("%w: %w", why, err)
 	case !errors.Is(err, attempts.ErrNoTurn):
-		w.queue.hear(w, answer{trouble: err, since: c.now().At - c.opts.TTL})
+		w.queue.recordAnswer(w, answer{trouble: err, since: c.now().At - c.opts.TTL})
 	}
 	w.withdraw()
 	if !w.waits && w.hasUnansweredAttempt() { // this is the retry of a TryAcquire whose first request got no response

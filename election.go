@@ -24,7 +24,7 @@ type Election struct{ lock *Lock }
 // Valid keys and errors are the same as for a [Lock].
 func (c *Client) Election(key string) *Election {
 	l := c.Mutex(key)
-	l.alone = true // disable hand-overs: they change the leader's token without telling the store, where other clients read it
+	l.noHandover = true // disable hand-overs: they change the leader's token without telling the store, where other clients read it
 	return &Election{l}
 }
 

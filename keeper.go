@@ -34,15 +34,15 @@ func (kp *keeper) schedule(k *claim) {
 	kp.mu.Lock()
 	defer kp.mu.Unlock()
 	k.due = k.term.Next()
-	if k.renewBy != 0 { // a renewal is already queued or in flight, so don't schedule another
-		k.due = min(k.renewBy, k.term.End())
+	if k.slotUntil != 0 { // a renewal is already queued or in flight, so don't schedule another
+		k.due = min(k.slotUntil, k.term.End())
 	}
 	if k.index < 0 {
 		heap.Push(&kp.claims, k)
 	} else {
 		heap.Fix(&kp.claims, k.index)
 	}
-	kp.arm()
+	kp.setTimer()
 }
 
 // remove takes k out of the heap. It does not touch the timer: one useless wake-up costs less than
@@ -65,49 +65,49 @@ func (kp *keeper) all() []*claim {
 // run is called by the timer. It ends each lease whose time is over, and queues each renewal
 // that is due.
 func (kp *keeper) run() {
-	for k := kp.first(); k != nil; k = kp.first() {
+	for k := kp.nextDue(); k != nil; k = kp.nextDue() {
 		k.mu.Lock()
 		now := kp.shared.now()
-		switch due := k.look(now); {
-		case due && k.renewBy == 0:
-			k.renewBy = never
+		switch due := k.checkTerm(now); {
+		case due && k.slotUntil == 0:
+			k.slotUntil = never
 			kp.enqueue(k, k.Grant.Home)
-		case k.renewBy != 0 && now.At >= k.renewBy:
-			k.renewBy = never
+		case k.slotUntil != 0 && now.At >= k.slotUntil:
+			k.slotUntil = never
 			// The renewal in flight has had no response in time. Only a limited number of renewals run
 			// concurrently (renewalsAtOnce), so stop counting this one, and let a retry start. The
 			// renewal's own timer does the same, but timers fire late after a system suspend.
-			k.endTurn()
+			k.freeSlot()
 		}
 		kp.schedule(k)
 		k.mu.Unlock()
 	}
 }
 
-// first returns the first claim that is due. If there is none, it sets the timer.
-func (kp *keeper) first() *claim {
+// nextDue returns the first claim that is due. If there is none, it sets the timer.
+func (kp *keeper) nextDue() *claim {
 	kp.mu.Lock()
 	defer kp.mu.Unlock()
 	if len(kp.claims) > 0 && kp.claims[0].due <= kp.shared.now().At {
 		return kp.claims[0]
 	}
 	kp.at = never
-	kp.arm()
+	kp.setTimer()
 	return nil
 }
 
-// While there are leases, the keeper's timer is never set for longer than glance, or a thirtieth of
+// While there are leases, the keeper's timer is never set for longer than maxTimerWait, or a thirtieth of
 // the TTL if that is longer. Timers stop during system suspend, so this limit ensures that a lease
 // that expired in the meantime is cancelled soon after the machine wakes.
-const glance = time.Second
+const maxTimerWait = time.Second
 
-// arm sets the timer for the first claim. It is called with mu held.
-func (kp *keeper) arm() {
+// setTimer sets the timer for the first claim. It is called with mu held.
+func (kp *keeper) setTimer() {
 	if len(kp.claims) == 0 || kp.at <= kp.claims[0].due {
 		return
 	}
 	first, now := kp.claims[0], kp.shared.now().At
-	wait := min(max(0, first.due-now), max(glance, first.client.opts.TTL/30))
+	wait := min(max(0, first.due-now), max(maxTimerWait, first.client.opts.TTL/30))
 	// kp.at tells later calls that the timer is already set early enough (see the check at the top).
 	// If the first claim is overdue, record its due time instead of the current time. Otherwise each
 	// of those calls would reset the timer again.
@@ -130,7 +130,7 @@ const renewalsAtOnce = 1024
 // A server tracks the renewals for one part of the store that can fail independently.
 type server struct {
 	waiting  []*claim // guarded by keeper.mu: in the order in which their renewals were due
-	underway int      // guarded by keeper.mu
+	inFlight int      // guarded by keeper.mu
 }
 
 // enqueue starts the renewal of k, or queues it if all renewalsAtOnce slots of its server are in
@@ -143,11 +143,11 @@ func (kp *keeper) enqueue(k *claim, home string) {
 		s = new(server)
 		kp.servers[home] = s
 	}
-	if s.underway == renewalsAtOnce {
+	if s.inFlight == renewalsAtOnce {
 		s.waiting = append(s.waiting, k)
 		return
 	}
-	s.underway++
+	s.inFlight++
 	kp.shared.workers.Start(func() { kp.renew(k, home) })
 }
 
@@ -158,7 +158,7 @@ func (kp *keeper) enqueue(k *claim, home string) {
 func (kp *keeper) renew(k *claim, home string) {
 	k.mu.Lock()
 	now := kp.shared.now()
-	if !k.look(now) { // the holder has renewed it meanwhile, or it has ended
+	if !k.checkTerm(now) { // the holder has renewed it meanwhile, or it has ended
 		k.mu.Unlock()
 		kp.dequeue(k, home)
 		return
@@ -166,19 +166,19 @@ func (kp *keeper) renew(k *claim, home string) {
 	timeout := k.term.Try(now)
 	ctx, cancel := context.WithTimeout(k.lease.values, k.term.Patience(now))
 	defer cancel()
-	turn, endTurn := context.WithTimeout(ctx, timeout)
-	defer endTurn()
-	overdue := turn
+	slot, freeSlot := context.WithTimeout(ctx, timeout)
+	defer freeSlot()
+	overdue := slot
 	if slow := k.term.Overdue(); slow > timeout {
 		var stop context.CancelFunc
 		overdue, stop = context.WithTimeout(ctx, slow)
 		defer stop()
 	}
-	k.renewBy, k.endTurn = now.At+timeout, endTurn
+	k.slotUntil, k.freeSlot = now.At+timeout, freeSlot
 	k.renewals = append(k.renewals, &cancel)
 	kp.schedule(k)
 	k.mu.Unlock()
-	stop := context.AfterFunc(turn, func() { kp.dequeue(k, home) })
+	stop := context.AfterFunc(slot, func() { kp.dequeue(k, home) })
 	_ = k.renew(ctx, overdue) // k.renew reports errors to the observer
 	k.mu.Lock()
 	k.renewals = slices.DeleteFunc(k.renewals, func(c *context.CancelFunc) bool { return c == &cancel })
@@ -192,7 +192,7 @@ func (kp *keeper) renew(k *claim, home string) {
 // reschedules k, and starts the next renewal that is queued for the server named by home.
 func (kp *keeper) dequeue(k *claim, home string) {
 	k.mu.Lock()
-	k.renewBy, k.endTurn = 0, nil
+	k.slotUntil, k.freeSlot = 0, nil
 	kp.schedule(k)
 	k.mu.Unlock()
 
@@ -202,7 +202,7 @@ func (kp *keeper) dequeue(k *claim, home string) {
 		next := s.waiting[0]
 		s.waiting = s.waiting[1:]
 		kp.shared.workers.Start(func() { kp.renew(next, home) })
-	} else if s.underway--; s.underway == 0 {
+	} else if s.inFlight--; s.inFlight == 0 {
 		delete(kp.servers, home)
 	}
 }

@@ -26,7 +26,7 @@ func TestAnOverdueClaimStartsOneRun(t *testing.T) {
 		}
 		for range 10 {
 			time.Sleep(time.Millisecond)
-			kp.arm()
+			kp.setTimer()
 			synctest.Wait()
 		}
 		if got := runs.Load(); got != 1 {

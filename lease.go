@@ -17,23 +17,23 @@ import (
 // A Lease represents one acquisition of a [Lock]. The client renews it in the background
 // until it is released or lost. Its methods are safe for concurrent use.
 type Lease struct {
-	lock   *Lock
-	claim  *claim          // the store's grant, which may be handed over to another lease after this one
-	root   *Lease          // for a nested re-entrant lease, the outermost lease; otherwise nil
-	values context.Context // the context for renewals: the values of the acquire's context, without its cancellation
-	token  uint64
-	began  time.Duration  // when the request that was granted was sent, or when the claim was handed over
-	told   sync.WaitGroup // done once Observer.Acquired has been called
+	lock      *Lock
+	claim     *claim          // the store's grant, which may be handed over to another lease after this one
+	root      *Lease          // for a nested re-entrant lease, the outermost lease; otherwise nil
+	values    context.Context // the context for renewals: the values of the acquire's context, without its cancellation
+	token     uint64
+	began     time.Duration  // when the request that was granted was sent, or when the claim was handed over
+	announced sync.WaitGroup // done once Observer.Acquired has been called
 
 	smaller atomic.Pointer[Lock] // the lock that it was downgraded to, or nil; written with claim.mu held
 
 	// used is true if the lease was returned to the caller, who may have done work under it. Only
-	// then does MinHold, or the period of a Once, keep the key locked after a release. freeAtOnce
+	// then does MinHold, or the period of a Once, keep the key locked after a release. markUnused
 	// clears it. It is guarded by claim.mu.
-	used  bool
-	cause error                   // guarded by claim.mu: why the lease ended; nil while it is held
-	over  time.Duration           // guarded by claim.mu: when the lease ended; the maximum Duration (never) while it is held
-	under map[any]func(why error) // guarded by claim.mu: cancel functions of the contexts and nested leases that depend on this lease
+	used       bool
+	cause      error                   // guarded by claim.mu: why the lease ended; nil while it is held
+	endedAt    time.Duration           // guarded by claim.mu: when the lease ended; the maximum Duration (never) while it is held
+	dependents map[any]func(why error) // guarded by claim.mu: cancel functions of the contexts and nested leases that depend on this lease
 }
 
 // A claim is a lock that the store has granted to this client, with the state that its renewals and
@@ -45,28 +45,28 @@ type claim struct {
 
 	handOverUntil time.Duration // no hand-over happens after this time. It is set before any caller has the lease
 
-	mu           sync.Mutex    // never held across I/O; taken before the mutexes of the queues and the keeper
-	driver.Claim               // guarded by mu; only Grant, Persist, Local, Weight and Capacity ever change
-	lease        *Lease        // guarded by mu: the lease that has it now, or had it last
-	term         term.Term     // guarded by mu
-	lost         *LostError    // guarded by mu: why it was lost, nil if it was not
-	gone         bool          // guarded by mu: there is nothing left for this client to release in the store
-	releasing    chan struct{} // guarded by mu: closed when the release under way has ended
-	doubt        bool          // guarded by mu: a release was sent, and its outcome is unknown
-	released     error         // guarded by mu: the result of the confirmed release
-	late         time.Duration // guarded by mu: the latest time at which an unanswered acquire attempt may reach the store
-	asked        chan struct{} // guarded by mu: closed when someone asks the holder to release the lock; created by Revoked
-	notice       *Notice       // guarded by mu: the latest notice that asks the holder to release the lock
+	mu                 sync.Mutex    // never held across I/O; taken before the mutexes of the queues and the keeper
+	driver.Claim                     // guarded by mu; only Grant, Persist, Local, Weight and Capacity ever change
+	lease              *Lease        // guarded by mu: the lease that has it now, or had it last
+	term               term.Term     // guarded by mu
+	lost               *LostError    // guarded by mu: why it was lost, nil if it was not
+	nothingToRelease   bool          // guarded by mu: there is nothing left for this client to release in the store
+	releasing          chan struct{} // guarded by mu: closed when the release under way has ended
+	releaseUnconfirmed bool          // guarded by mu: a release was sent, and its outcome is unknown
+	releaseResult      error         // guarded by mu: the result of the confirmed release
+	mayArriveUntil     time.Duration // guarded by mu: the latest time at which an unanswered acquire attempt may reach the store
+	releaseRequested   chan struct{} // guarded by mu: closed when someone asks the holder to release the lock; created by Revoked
+	notice             *Notice       // guarded by mu: the latest notice that asks the holder to release the lock
 
-	// renewBy tracks the background renewal, which needs one of the keeper's slots (see
+	// slotUntil tracks the background renewal, which needs one of the keeper's slots (see
 	// renewalsAtOnce). It is guarded by mu, and its value is:
 	//   - 0 if no renewal is queued or in flight;
 	//   - the maximum Duration (never) while the renewal waits for a slot, or is giving its slot up;
 	//   - otherwise the time at which the renewal in flight must give its slot up.
-	renewBy time.Duration
+	slotUntil time.Duration
 
 	renewals []*context.CancelFunc // guarded by mu: the cancel function of each renewal request in flight
-	endTurn  context.CancelFunc    // guarded by mu: stops counting the current renewal towards renewalsAtOnce, without cancelling its request
+	freeSlot context.CancelFunc    // guarded by mu: stops counting the current renewal towards renewalsAtOnce, without cancelling its request
 
 	due   time.Duration // guarded by keeper.mu: when the keeper next checks the claim for renewal or expiry
 	index int           // guarded by keeper.mu: its place in the heap, -1 if removed
@@ -102,28 +102,28 @@ func newLease(w *waiter, sent term.Instant) *Lease {
 	if w.lock.every > 0 {
 		config.Pace = o.TTL
 	}
-	t, ok := term.Start(config, w.lock.reliable(w.claim.TTL, w.claim.Grant.TTL), sent, c.now())
+	t, ok := term.Start(config, w.lock.reliableTTL(w.claim.TTL, w.claim.Grant.TTL), sent, c.now())
 	if !ok {
 		return nil
 	}
-	k := &claim{client: c, queue: w.queue, handOverUntil: never, Claim: w.claim, term: t, late: w.mayArriveUntil, index: -1}
-	return k.lend(w, k.Grant.Token, sent.At)
+	k := &claim{client: c, queue: w.queue, handOverUntil: never, Claim: w.claim, term: t, mayArriveUntil: w.mayArriveUntil, index: -1}
+	return k.assignLease(w, k.Grant.Token, sent.At)
 }
 
 // renewEvery returns the time between renewals, or a negative one if there are none.
 func (o *Options) renewEvery() time.Duration { return cmp.Or(o.RenewEvery, o.TTL/3) }
 
-// lend creates a lease for w, and makes it the current lease of k.
-func (k *claim) lend(w *waiter, token uint64, began time.Duration) *Lease {
-	l := &Lease{lock: w.lock, claim: k, values: context.WithoutCancel(w.ctx), token: token, began: began, over: never}
-	l.told.Add(1)
-	k.lease, k.asked = l, nil // nobody has asked the new holder to release the lock yet
+// assignLease creates a lease for w, and makes it the current lease of k.
+func (k *claim) assignLease(w *waiter, token uint64, began time.Duration) *Lease {
+	l := &Lease{lock: w.lock, claim: k, values: context.WithoutCancel(w.ctx), token: token, began: began, endedAt: never}
+	l.announced.Add(1)
+	k.lease, k.releaseRequested = l, nil // nobody has asked the new holder to release the lock yet
 	return l
 }
 
 // announce reports to the observer that w has acquired l.
 func (l *Lease) announce(w *waiter) {
-	defer l.told.Done()
+	defer l.announced.Done()
 	if c := l.lock.client; c.opts.Observer.Acquired != nil {
 		c.opts.Observer.Acquired(w.ctx, l, c.now().At-w.began, w.attempts)
 	}
@@ -142,7 +142,7 @@ func (l *Lease) Context(ctx context.Context) context.Context {
 	forget := context.AfterFunc(ctx, func() {
 		l.claim.mu.Lock()
 		defer l.claim.mu.Unlock()
-		delete(l.under, inner)
+		delete(l.dependents, inner)
 	})
 	l.claim.mu.Lock()
 	defer l.claim.mu.Unlock()
@@ -161,11 +161,11 @@ func (l *Lease) cancelOnEnd(ctx context.Context, cancel context.CancelCauseFunc)
 	return func() {
 		l.claim.mu.Lock()
 		defer l.claim.mu.Unlock()
-		delete(l.under, ctx)
+		delete(l.dependents, ctx)
 	}
 }
 
-// endWith registers the callback end, to be called when l ends. The callback is stored in l.under
+// endWith registers the callback end, to be called when l ends. The callback is stored in l.dependents
 // with the map key x, so that it can be removed again. If l has already ended, the callback runs
 // immediately. endWith is called with claim.mu held.
 func (l *Lease) endWith(x any, end func(why error)) {
@@ -173,10 +173,10 @@ func (l *Lease) endWith(x any, end func(why error)) {
 		end(l.cause)
 		return
 	}
-	if l.under == nil {
-		l.under = make(map[any]func(error))
+	if l.dependents == nil {
+		l.dependents = make(map[any]func(error))
 	}
-	l.under[x] = end
+	l.dependents[x] = end
 }
 
 // end marks l as ended, and synchronously cancels its contexts and nested leases. Only the first
@@ -185,11 +185,11 @@ func (l *Lease) end(why error) {
 	if l.cause != nil {
 		return
 	}
-	l.cause, l.over = why, l.claim.client.now().At
-	for _, end := range l.under {
+	l.cause, l.endedAt = why, l.claim.client.now().At
+	for _, end := range l.dependents {
 		end(why)
 	}
-	l.under = nil
+	l.dependents = nil
 }
 
 // Token returns the fencing token. Its Number is greater than that of every earlier grant
@@ -215,7 +215,7 @@ func (l *Lease) Deadline() time.Time {
 	k := l.claim
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.client.time(min(k.term.End(), l.over))
+	return k.client.time(min(k.term.End(), l.endedAt))
 }
 
 // Margin returns how long the store keeps the key after [Lease.Deadline], unless the lease is
@@ -244,7 +244,7 @@ func (l *Lease) Check(d time.Duration) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.client.now()
-	k.look(now)
+	k.checkTerm(now)
 	if l.cause != nil {
 		return l.cause
 	}
@@ -254,9 +254,9 @@ func (l *Lease) Check(d time.Duration) error {
 	return nil
 }
 
-// look marks the lease as lost if it has expired, and reports whether a renewal is due. It is
+// checkTerm marks the lease as lost if it has expired, and reports whether a renewal is due. It is
 // called with mu held.
-func (k *claim) look(now term.Instant) (renew bool) {
+func (k *claim) checkTerm(now term.Instant) (renew bool) {
 	renew = k.term.Due(now)
 	if k.term.State() == term.Lost && k.lost == nil {
 		k.lose(&LostError{Reason: k.term.Reason()})
@@ -270,14 +270,14 @@ func (k *claim) lose(err *LostError) {
 	k.term.Lose(err.Reason)
 	k.lost = err
 	k.end(k.client.fail("hold", k.Key, err))
-	k.queue.ended(l)
+	k.queue.leaseEnded(l)
 	if f := k.client.opts.Observer.Lost; f != nil {
 		k.client.beginTask()
 		go func() {
 			defer k.client.endTask()
 			// Report the loss only after Observer.Acquired has been called. A lease that was handed over
 			// can be lost before the goroutine that receives it has woken up to make that call.
-			l.told.Wait()
+			l.announced.Wait()
 			f(l, err)
 		}()
 	}

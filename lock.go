@@ -22,7 +22,7 @@ type Lock struct {
 	weight, capacity int
 	every            time.Duration // the period of a Once; otherwise 0
 	reentrant        bool          // code that already holds the key may acquire it again
-	alone            bool          // disables hand-over, so that each lease has the token that Inspect shows
+	noHandover       bool          // disables hand-over, so that each lease has the token that Inspect shows
 	resumed          bool          // created by Resume, from a handle
 }
 
@@ -64,13 +64,13 @@ func (l *Lock) exclusive() bool { return l.weight == l.capacity }
 // On a key with more callers than it can serve, a grant arrives just before the wait ends. Set
 // [Options].Wait well below your own deadline, so that time remains for the work.
 func (l *Lock) Acquire(ctx context.Context) (*Lease, error) {
-	ctx, cancel := l.client.patience(ctx)
+	ctx, cancel := l.client.withWaitLimit(ctx)
 	defer cancel()
 	return l.acquire(ctx, true, nil)
 }
 
-// patience returns ctx with [Options].Wait as its timeout, if that option is set.
-func (c *Client) patience(ctx context.Context) (context.Context, context.CancelFunc) {
+// withWaitLimit returns ctx with [Options].Wait as its timeout, if that option is set.
+func (c *Client) withWaitLimit(ctx context.Context) (context.Context, context.CancelFunc) {
 	if c.opts.Wait == 0 {
 		return ctx, func() {}
 	}
@@ -119,7 +119,7 @@ func (l *Lock) acquire(ctx context.Context, wait bool, multi *multiStep) (*Lease
 			return lease, c.fail("acquire", l.key, err)
 		}
 	}
-	inside, stuck := l.within(call)
+	inside, stuck := l.checkNesting(call)
 	w := &waiter{ctx: ctx, lock: l, claim: l.claim(wait), waits: wait, nested: inside, multi: multi}
 	return w.obtain("acquire", func() (*Lease, error) {
 		switch {
@@ -128,7 +128,7 @@ func (l *Lock) acquire(ctx context.Context, wait bool, multi *multiStep) (*Lease
 		case wait && stuck:
 			return nil, ErrDeadlock
 		}
-		if lease, err := w.awaitTurn(); lease != nil || err != nil {
+		if lease, err := w.waitInClientQueue(); lease != nil || err != nil {
 			return lease, err
 		}
 		defer w.queue.resign(w)
@@ -136,12 +136,12 @@ func (l *Lock) acquire(ctx context.Context, wait bool, multi *multiStep) (*Lease
 	})
 }
 
-// within checks whether the caller already holds l's key. inside is true if ctx derives from a live
+// checkNesting checks whether the caller already holds l's key. inside is true if ctx derives from a live
 // lease on that key. stuck is true if waiting for l would then deadlock, which is the case if that
 // lease or l is exclusive. The exception is a re-entrant l under an exclusive lease, which need not
 // wait.
-func (l *Lock) within(ctx context.Context) (inside, stuck bool) {
-	for at := range l.around(ctx) {
+func (l *Lock) checkNesting(ctx context.Context) (inside, stuck bool) {
+	for at := range l.enclosingLeases(ctx) {
 		if at.Valid() {
 			held := at.exclusive()
 			inside, stuck = true, stuck || (l.exclusive() || held) && !(l.reentrant && held)
@@ -150,8 +150,8 @@ func (l *Lock) within(ctx context.Context) (inside, stuck bool) {
 	return inside, stuck
 }
 
-// around yields this client's leases on l's key from which ctx was derived, innermost first.
-func (l *Lock) around(ctx context.Context) iter.Seq[*Lease] {
+// enclosingLeases yields this client's leases on l's key from which ctx was derived, innermost first.
+func (l *Lock) enclosingLeases(ctx context.Context) iter.Seq[*Lease] {
 	return func(yield func(*Lease) bool) {
 		for {
 			c, ok := ctx.Value(leaseKey{}).(carrier)
@@ -190,7 +190,7 @@ func (l *Lock) ttl(passed time.Duration) time.Duration {
 	return max(o.TTL, l.every-passed) + o.Grace
 }
 
-// reliable returns how long the holder can rely on a claim on l, given the TTL that it asked for
+// reliableTTL returns how long the holder can rely on a claim on l, given the TTL that it asked for
 // and the TTL that the store granted.
 //
 // That is normally the granted TTL. A Once is different, because each of its renewals requests only
@@ -201,7 +201,7 @@ func (l *Lock) ttl(passed time.Duration) time.Duration {
 // the store, and set an earlier expiry: that holder has its own estimate of when the period ends,
 // and may not use this client's Options.Grace. But no renewal requests less than Options.TTL, so
 // the lease can rely on that much.
-func (l *Lock) reliable(asked, granted time.Duration) time.Duration {
+func (l *Lock) reliableTTL(asked, granted time.Duration) time.Duration {
 	o := &l.client.opts
 	switch {
 	case l.resumed && asked > o.TTL:

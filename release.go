@@ -56,9 +56,9 @@ func (l *Lease) Release(ctx context.Context) error {
 		return nil
 	}
 	now := c.now()
-	if k.look(now); k.gone || k.lost != nil {
+	if k.checkTerm(now); k.nothingToRelease || k.lost != nil {
 		defer k.mu.Unlock()
-		return k.ended()
+		return k.releaseEnded()
 	}
 	if wake := k.queue.handOver(k, now); wake != nil {
 		k.mu.Unlock()
@@ -70,7 +70,7 @@ func (l *Lease) Release(ctx context.Context) error {
 	c.beginStoreTask() // before k leaves the keeper, so that Close either finds k or waits for endRelease
 	k.end(ErrReleased)
 	k.releasing = make(chan struct{})
-	claim, end := k.kept(now), min(now.At+releaseTimeout, k.term.Deadline()+c.opts.Grace)
+	claim, end := k.claimToRelease(now), min(now.At+releaseTimeout, k.term.Deadline()+c.opts.Grace)
 	k.mu.Unlock()
 	return k.endRelease(claim, now.At, c.release(ctx, claim, end))
 }
@@ -85,17 +85,17 @@ func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) er
 	k.mu.Lock()
 	close(k.releasing)
 	k.releasing = nil
-	again := k.doubt
+	again := k.releaseUnconfirmed
 	if again {
-		err = afterDoubt(err)
+		err = afterUnknownOutcome(err)
 	}
 	err = c.fail("release", claim.Key, err)
-	k.doubt = !decided
+	k.releaseUnconfirmed = !decided
 	if decided {
-		k.gone, k.released = true, err
+		k.nothingToRelease, k.releaseResult = true, err
 	}
-	l, end, late := k.lease, k.term.Deadline()+c.opts.Grace, k.late
-	k.queue.ended(l)
+	l, end, late := k.lease, k.term.Deadline()+c.opts.Grace, k.mayArriveUntil
+	k.queue.leaseEnded(l)
 	k.mu.Unlock()
 	if decided {
 		c.releaseAgain(claim, sent, late, err)
@@ -139,14 +139,14 @@ func (c *Client) releaseAgain(claim driver.Claim, sent, late time.Duration, err 
 	}
 }
 
-// ended returns the result of Release for a lease that has already ended. If the lease expired on
+// releaseEnded returns the result of Release for a lease that has already ended. If the lease expired on
 // the client's clock, the store may still have the claim. The call to Release shows that the work
 // has stopped, so the claim can now be withdrawn. It is called with mu held.
-func (k *claim) ended() error {
+func (k *claim) releaseEnded() error {
 	if k.lost == nil {
-		return k.released
+		return k.releaseResult
 	}
-	if !k.gone {
+	if !k.nothingToRelease {
 		k.withdrawInBackground()
 	}
 	return k.client.fail("release", k.Key, k.lost)
@@ -154,8 +154,8 @@ func (k *claim) ended() error {
 
 // withdrawInBackground removes k, whose lease has ended, from the store. It is called with mu held.
 func (k *claim) withdrawInBackground() {
-	k.gone = true
-	claim, late := k.kept(k.client.now()), k.late
+	k.nothingToRelease = true
+	claim, late := k.claimToRelease(k.client.now()), k.mayArriveUntil
 	k.client.background(func() { k.client.withdraw(claim, late) })
 }
 
@@ -164,18 +164,18 @@ func (k *claim) endClosed() error {
 	c := k.client
 	k.mu.Lock()
 	now := c.now()
-	k.look(now)
+	k.checkTerm(now)
 	if k.term.State() != term.Live {
 		k.mu.Unlock()
 		return nil
 	}
-	k.gone = true
+	k.nothingToRelease = true
 	k.lose(&LostError{Reason: driver.Closed})
 	if k.lease.lock.resumed && !k.lease.used { // Resume is about to fail: keep the key locked, so that the handle stays usable
 		k.mu.Unlock()
 		return nil
 	}
-	claim, end, late := k.kept(now), min(now.At+closeTimeout-time.Second, k.term.Deadline()), k.late
+	claim, end, late := k.claimToRelease(now), min(now.At+closeTimeout-time.Second, k.term.Deadline()), k.mayArriveUntil
 	k.mu.Unlock()
 	err := c.release(context.Background(), claim, end)
 	c.releaseAgain(claim, now.At, late, err)
@@ -185,10 +185,10 @@ func (k *claim) endClosed() error {
 	return c.fail("release", claim.Key, err)
 }
 
-// kept returns the claim to send in a release request. It sets Keep, the time for which the store
+// claimToRelease returns the claim to send in a release request. It sets Keep, the time for which the store
 // keeps the key locked after the release, to what remains of MinHold or of the period of a Once. If
 // no work was done under the lease (see Lease.used), Keep stays 0. It is called with mu held.
-func (k *claim) kept(now term.Instant) driver.Claim {
+func (k *claim) claimToRelease(now term.Instant) driver.Claim {
 	claim, l := k.Claim, k.lease
 	if l.used {
 		claim.Keep = max(0, l.lock.minHold()-(now.At-l.began))
@@ -211,7 +211,7 @@ func (c *Client) release(ctx context.Context, claim driver.Claim, end time.Durat
 		r, _ := workers.Ask(ctx, c.workers, timeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, c.backend.Release(ctx, claim) })
 		err := r.Err
 		if doubt {
-			err = afterDoubt(err)
+			err = afterUnknownOutcome(err)
 		}
 		if err == nil || errors.Is(err, driver.ErrLost) || retry.Hopeless(err) || c.now().At+next >= end {
 			return err
@@ -224,10 +224,10 @@ func (c *Client) release(ctx context.Context, claim driver.Claim, end time.Durat
 	}
 }
 
-// afterDoubt interprets the error of a release that was retried after an unknown outcome. If the
+// afterUnknownOutcome interprets the error of a release that was retried after an unknown outcome. If the
 // claim is gone, the first release probably removed it, so ErrLost counts as success, unless the
 // store reports a forced release.
-func afterDoubt(err error) error {
+func afterUnknownOutcome(err error) error {
 	if errors.Is(err, driver.ErrLost) && asLost(err).Reason != driver.Forced {
 		return nil
 	}

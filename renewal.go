@@ -52,25 +52,25 @@ func (l *Lease) restart(ctx context.Context, op string, send restarter) error {
 	return cmp.Or(l.Check(0), r.Err)
 }
 
-// errTold marks a renewal failure that has already been reported to the observer.
-var errTold = errors.New("overdue")
+// errAlreadyReported marks a renewal failure that has already been reported to the observer.
+var errAlreadyReported = errors.New("overdue")
 
 // renew sends one background renewal. ctx limits the request, and lasts for most of the lease, so
 // its timeout would come too late as a warning. The context overdue expires sooner. If there is no
 // response by then, renew warns the observer, and keeps waiting.
 func (k *claim) renew(ctx, overdue context.Context) error {
 	return k.restart(ctx, "renew", func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
-		stop := context.AfterFunc(overdue, k.overdue)
+		stop := context.AfterFunc(overdue, k.reportOverdue)
 		grant, err := k.client.backend.Renew(ctx, claim)
 		if !stop() && err != nil {
-			err = errors.Join(errTold, err)
+			err = errors.Join(errAlreadyReported, err)
 		}
 		return grant, err
 	})
 }
 
-// overdue tells the observer that a renewal has no answer yet.
-func (k *claim) overdue() {
+// reportOverdue tells the observer that a renewal has no answer yet.
+func (k *claim) reportOverdue() {
 	c := k.client
 	k.mu.Lock()
 	l, live, left := k.lease, k.term.State() == term.Live, k.term.Left(c.now())
@@ -108,15 +108,15 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 	switch {
 	case errors.Is(err, driver.ErrLost):
 		if k.term.State() == term.Live {
-			k.gone = true
+			k.nothingToRelease = true
 			k.lose(asLost(err))
 		}
 	case err == nil:
-		k.look(now)
+		k.checkTerm(now)
 		every := max(c.opts.renewEvery(), minRenewEvery)
 		jitter := dice.N(l.values, every/5) - every/10
-		if !k.term.Renewed(l.lock.reliable(claim.TTL, grant.TTL), sent, now, jitter) {
-			k.tooLate(now)
+		if !k.term.Renewed(l.lock.reliableTTL(claim.TTL, grant.TTL), sent, now, jitter) {
+			k.withdrawLateRenewal(now)
 			break
 		}
 		grant.Token, grant.Block = k.Grant.Token, k.Grant.Block // keep the claim's tokens: a renewal never changes them
@@ -128,7 +128,7 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 		}
 		k.Grant = grant
 		c.keeper.schedule(k)
-		asked := k.hear(grant.Notice)
+		asked := k.recordNotice(grant.Notice)
 		k.mu.Unlock()
 		if f := c.opts.Observer.Renewed; f != nil {
 			f(l, now.At-sent.At, left)
@@ -142,7 +142,7 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 		c.keeper.schedule(k)
 		k.mu.Unlock()
 		err = c.fail(op, k.Key, err)
-		if f := c.opts.Observer.RenewFailed; f != nil && !errors.Is(err, errTold) {
+		if f := c.opts.Observer.RenewFailed; f != nil && !errors.Is(err, errAlreadyReported) {
 			f(l, err, left)
 		}
 		return err
@@ -151,13 +151,13 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 	return l.cause
 }
 
-// tooLate handles a renewal that succeeded after the lease was lost. The lease is not revived, but
-// the renewal has extended the claim in the store, so tooLate withdraws the claim. The holder's
+// withdrawLateRenewal handles a renewal that succeeded after the lease was lost. The lease is not revived, but
+// the renewal has extended the claim in the store, so it withdraws the claim. The holder's
 // work may still be stopping, so it first waits until the claim would have expired without this
 // renewal, including Grace. Close does not wait for that withdrawal. It is called with mu held.
-func (k *claim) tooLate(now term.Instant) {
-	if k.lost != nil && !k.gone {
-		end, claim := k.term.Deadline()+k.client.opts.Grace, k.kept(now)
+func (k *claim) withdrawLateRenewal(now term.Instant) {
+	if k.lost != nil && !k.nothingToRelease {
+		end, claim := k.term.Deadline()+k.client.opts.Grace, k.claimToRelease(now)
 		k.client.background(func() {
 			if sleep(k.client.closed, end-k.client.now().At) == nil {
 				k.client.withdraw(claim, 0)

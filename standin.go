@@ -150,7 +150,7 @@ func (s *standIn) request() {
 // caller can't use the grant, or if there is none.
 func (s *standIn) deliver(sent term.Instant) (delivered bool) {
 	q := s.queue
-	q.change(func() {
+	q.update(func() {
 		i := q.firstWaiting()
 		if i < 0 || !s.sameRequest(q.waiters[i]) {
 			return
@@ -167,10 +167,10 @@ func (s *standIn) deliver(sent term.Instant) (delivered bool) {
 		}
 		l.claim.handOverUntil = s.handOverDeadline(next, now.At, now.At-sent.At)
 		q.waiters = slices.Delete(q.waiters, i, i+1)
-		q.give(l, now)
+		q.setLease(l, now)
 		next.handed, next.attempts, delivered = l, s.attempts, true
 		next.answer.held = s.answer.held
-		close(next.turn)
+		close(next.dequeued)
 	})
 	return delivered
 }

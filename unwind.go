@@ -24,15 +24,15 @@ func (w *waiter) unwind(l *Lease) {
 // leaveClientQueue takes w out of the client's queue, if it is still there. It returns the lease that
 // was handed over to w meanwhile, or nil.
 func (w *waiter) leaveClientQueue() *Lease {
-	neverQueuedOrLeft := w.turn == nil
+	neverQueuedOrLeft := w.dequeued == nil
 	if neverQueuedOrLeft || w.queue.leave(w) {
 		return nil
 	}
 
-	<-w.turn // another goroutine has dequeued w, and is about to close w.turn
+	<-w.dequeued // another goroutine has dequeued w, and is about to close w.dequeued
 	w.queue.resign(w)
 	if w.handed != nil {
-		w.handed.told.Done() // Observer.Acquired will never be called, so a report of a loss must not wait for it
+		w.handed.announced.Done() // Observer.Acquired will never be called, so a report of a loss must not wait for it
 	}
 	return w.handed
 }
@@ -48,7 +48,7 @@ func (l *Lease) discard() {
 
 	k.term.Release(k.client.now())
 	k.end(ErrReleased)
-	k.queue.ended(l)
+	k.queue.leaseEnded(l)
 	k.withdrawInBackground()
 }
 
