@@ -31,6 +31,7 @@ func (w *waiter) attempt() (attemptResult, error) {
 	if err := w.stopped(); err != nil {
 		return attemptResult{}, w.giveUp(err)
 	}
+
 	timeout := min(c.opts.TTL/3, attemptTimeout)
 	admission, err := w.awaitAdmission(timeout)
 	if err != nil {
@@ -39,29 +40,36 @@ func (w *waiter) attempt() (attemptResult, error) {
 	if w.standIn != nil {
 		timeout = min(timeout, w.standIn.timeout())
 	}
-	queued, outage := admission.Waited()
+
 	// The waiter gives up once an outage has lasted too long, counted from w.answer.since. Time spent
 	// waiting for the client's concurrency limit is no outage if the store was responding to other
 	// attempts, so move that start forward by as much.
+	queued, outage := admission.Waited()
 	w.answer.since += queued - outage
+
 	ctx, claim := w.ctx, w.claim
-	if w.leaving.due {
-		ctx, claim.Queue = withoutDeadline{ctx}, false
+	if w.leaving.due { // this attempt leaves the store's queue if the key is held: see leave.go
+		ctx = withoutDeadline{ctx}
+		claim.Queue = false
 	}
 	claim.Block = w.queue.blockSize(w)
 	w.attempts++
-	sent := c.now()
+
+	sent := c.now() // before the request, because a lease counts from here
 	r, pending := workers.AskUntil(ctx, c.closed.Done(), c.workers, timeout, func(ctx context.Context) (driver.Grant, error) {
 		return admission.Acquire(ctx, c.backend, claim)
 	})
-	if err := w.stopped(); pending != nil && err != nil {
+
+	inFlight := pending != nil
+	if err := w.stopped(); inFlight && err != nil { // the caller has given up, but the store may still grant the claim
 		w.withdrawInFlight(pending, c.at(r.Deadline))
 		return attemptResult{}, w.withWaitReason(err)
 	}
 	if unknown(r.Err) {
 		w.mayArriveUntil = max(w.mayArriveUntil, c.at(r.Deadline))
 	}
-	w.mayBeStored = w.mayBeStored || !errors.Is(r.Err, driver.ErrRefused)
+	refused := errors.Is(r.Err, driver.ErrRefused) // this attempt has left nothing, but an earlier one may have
+	w.mayBeStored = w.mayBeStored || !refused
 	return attemptResult{r.Value, r.Err, sent, outage}, nil
 }
 
@@ -82,41 +90,62 @@ func (w *waiter) awaitAdmission(timeout time.Duration) (*attempts.Turn, error) {
 	if c.limit == nil {
 		return nil, nil
 	}
+	admission, err := c.limit.Wait(w.ctx, w.admissionRequest(timeout))
+	if err != nil {
+		return nil, w.failAdmission(err)
+	}
+	return admission, nil
+}
+
+// admissionRequest describes w's next attempt to the client's limit, which orders attempts by it.
+func (w *waiter) admissionRequest(timeout time.Duration) attempts.Request {
+	c := w.lock.client
 	r := attempts.Request{Key: w.claim.Key, Kind: attempts.First, Timeout: timeout, TTL: c.opts.TTL, Age: c.now().At - w.began}
+
 	call := w.ctx
 	if m := w.multi; m != nil && w.attempts == 0 {
-		// When attempts have to wait for the concurrency limit, a Multi that already holds its first
-		// lock goes ahead of calls that hold none. Otherwise thousands of calls could each hold some of
-		// their locks while they wait to request the rest, and all time out.
-		if call, r.Front = m.call, m.index > 0; !r.Front {
+		call = m.call
+		// A Multi that already holds its first lock goes ahead of calls that hold none. Otherwise
+		// thousands of calls could each hold some of their locks while they wait to request the rest,
+		// and all time out.
+		r.Front = m.index > 0
+		if !r.Front {
 			r.Following = m.locks - 1
 		}
 	}
+
 	switch {
 	case !w.waits:
-		r.Kind, r.MaxWait = attempts.Try, timeout
-	case w.queuedInStore:
+		r.Kind = attempts.Try
+		r.MaxWait = timeout
+	case w.queuedInStore: // a delay would cost the claim its place in the store's queue
 		r.Kind = attempts.Placed
-	case w.attempts > 0, call.Value(leaseKey{}) != nil:
+	case w.attempts > 0, // this is a retry
+		call.Value(leaseKey{}) != nil: // the caller holds another lock meanwhile
 		r.Kind = attempts.Begun
 	}
-	admission, err := c.limit.Wait(w.ctx, r)
-	if err == nil {
-		return admission, nil
+	return r
+}
+
+// failAdmission ends the call of a waiter whose attempt the client's limit has rejected with err.
+func (w *waiter) failAdmission(err error) error {
+	c := w.lock.client
+	if why := w.stopped(); why != nil {
+		switch {
+		case w.attempts > 0, w.queue.keyIsHeld(): // it was waiting for a holder or for the store, not only for the limit
+			return w.giveUp(why)
+		case errors.Is(why, ErrClosed):
+			return why
+		}
+		return fmt.Errorf("%w: %w", why, err)
 	}
-	switch why := w.stopped(); {
-	case why != nil && (w.attempts > 0 || w.queue.keyIsHeld()):
-		return nil, w.giveUp(why)
-	case errors.Is(why, ErrClosed):
-		return nil, why
-	case why != nil:
-		return nil, fmt.Errorf("%w: %w", why, err)
-	case !errors.Is(err, attempts.ErrNoTurn):
+
+	if !errors.Is(err, attempts.ErrNoTurn) { // other attempts have found the store down for a whole TTL
 		w.queue.recordAnswer(w, answer{trouble: err, since: c.now().At - c.opts.TTL})
 	}
 	w.withdraw()
 	if !w.waits && w.hasUnansweredAttempt() { // this is the retry of a TryAcquire whose first request got no response
-		err = retry.Unknown(err)
+		return retry.Unknown(err)
 	}
-	return nil, err
+	return err
 }

@@ -20,11 +20,11 @@ import (
 // clock and the monotonic clock, which time.Now reads anyway. A suspension changes that offset, so
 // the cached result is valid while the offset stays the same.
 type realClock struct {
-	start time.Time     // when the clock was made
-	base  time.Duration // CLOCK_BOOTTIME minus CLOCK_MONOTONIC at start
-	last  atomic.Int64  // the highest total suspend time measured so far, in nanoseconds
-	wall  atomic.Int64  // the wall clock's offset from the monotonic clock at the last measurement
-	read  atomic.Int64  // time of the last measurement, in nanoseconds since start
+	start      time.Time     // when the clock was made
+	base       time.Duration // CLOCK_BOOTTIME minus CLOCK_MONOTONIC at start
+	slept      atomic.Int64  // the highest total suspend time measured so far, in nanoseconds
+	wallOffset atomic.Int64  // the wall clock's offset from the monotonic clock at the last measurement
+	measuredAt atomic.Int64  // time of the last measurement, in nanoseconds since start
 }
 
 const (
@@ -44,7 +44,7 @@ const (
 
 func newRealClock() *realClock {
 	c := &realClock{start: time.Now(), base: suspended()}
-	c.wall.Store(c.start.UnixNano())
+	c.wallOffset.Store(c.start.UnixNano())
 	return c
 }
 
@@ -53,18 +53,22 @@ func (*realClock) Now() time.Time { return time.Now() }
 func (c *realClock) Slept() time.Duration {
 	now := time.Now()
 	awake := now.Sub(c.start)
-	wall := now.UnixNano() - int64(awake)
-	moved := time.Duration(wall - c.wall.Load())
-	if moved.Abs() < readingGap && awake-time.Duration(c.read.Load()) < readingLife {
-		return time.Duration(c.last.Load())
+	wallOffset := now.UnixNano() - int64(awake)
+
+	offsetUnchanged := time.Duration(wallOffset-c.wallOffset.Load()).Abs() < readingGap // a suspension would have changed it
+	if offsetUnchanged && awake-time.Duration(c.measuredAt.Load()) < readingLife {
+		return time.Duration(c.slept.Load())
 	}
-	slept := int64(suspended() - c.base)
-	for last := c.last.Load(); slept >= last+int64(readingGap); last = c.last.Load() {
-		c.last.CompareAndSwap(last, slept)
+
+	// The total only increases, even if several goroutines measure at the same time.
+	measured := int64(suspended() - c.base)
+	for known := c.slept.Load(); measured >= known+int64(readingGap); known = c.slept.Load() {
+		c.slept.CompareAndSwap(known, measured)
 	}
-	c.wall.Store(wall) // stored after c.last, so that a goroutine that sees the new offset also sees the new total
-	c.read.Store(int64(awake))
-	return time.Duration(c.last.Load())
+
+	c.wallOffset.Store(wallOffset) // after c.slept, so that a goroutine that sees the new offset also sees the new total
+	c.measuredAt.Store(int64(awake))
+	return time.Duration(c.slept.Load())
 }
 
 // suspended returns CLOCK_BOOTTIME minus CLOCK_MONOTONIC. It reads the monotonic clock first, so a

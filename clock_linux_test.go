@@ -16,7 +16,7 @@ func TestSleepMeterSeesASleep(t *testing.T) {
 			t.Fatalf("slept for %v at first", got)
 		}
 		c.base -= time.Hour // as if the boot clock had gone on for so long
-		c.wall.Add(-int64(time.Hour))
+		c.wallOffset.Add(-int64(time.Hour))
 		if got := c.Slept().Round(time.Second); got != time.Hour {
 			t.Errorf("after an hour: got %v", got)
 		}

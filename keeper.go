@@ -68,17 +68,21 @@ func (kp *keeper) run() {
 	for k := kp.nextDue(); k != nil; k = kp.nextDue() {
 		k.mu.Lock()
 		now := kp.shared.now()
-		switch due := k.checkTerm(now); {
-		case due && k.slotUntil == 0:
+		renewalDue := k.checkTerm(now) // this also ends a lease that has expired
+		renewing := k.slotUntil != 0
+
+		switch {
+		case renewalDue && !renewing:
 			k.slotUntil = never
 			kp.enqueue(k, k.Grant.Home)
-		case k.slotUntil != 0 && now.At >= k.slotUntil:
+		case renewing && now.At >= k.slotUntil:
 			k.slotUntil = never
 			// The renewal in flight has had no response in time. Only a limited number of renewals run
 			// concurrently (renewalsAtOnce), so stop counting this one, and let a retry start. The
 			// renewal's own timer does the same, but timers fire late after a system suspend.
 			k.freeSlot()
 		}
+
 		kp.schedule(k)
 		k.mu.Unlock()
 	}
@@ -103,15 +107,21 @@ const maxTimerWait = time.Second
 
 // setTimer sets the timer for the first claim. It is called with mu held.
 func (kp *keeper) setTimer() {
-	if len(kp.claims) == 0 || kp.at <= kp.claims[0].due {
+	if len(kp.claims) == 0 {
 		return
 	}
-	first, now := kp.claims[0], kp.shared.now().At
-	wait := min(max(0, first.due-now), max(maxTimerWait, first.client.opts.TTL/30))
-	// kp.at tells later calls that the timer is already set early enough (see the check at the top).
-	// If the first claim is overdue, record its due time instead of the current time. Otherwise each
-	// of those calls would reset the timer again.
+	first := kp.claims[0]
+	if kp.at <= first.due {
+		return // the timer is already set early enough
+	}
+
+	now := kp.shared.now().At
+	longest := max(maxTimerWait, first.client.opts.TTL/30)
+	wait := min(max(0, first.due-now), longest)
+	// If the first claim is overdue, record its due time instead of the current time. Otherwise the
+	// check above would fail in each later call, which would reset the timer again.
 	kp.at = min(now+wait, first.due)
+
 	if kp.timer == nil {
 		kp.timer = time.AfterFunc(wait, kp.run)
 		return
@@ -151,10 +161,8 @@ func (kp *keeper) enqueue(k *claim, home string) {
 	kp.shared.workers.Start(func() { kp.renew(k, home) })
 }
 
-// renew sends the renewal of k, if it is still due. The renewal frees its slot (see renewalsAtOnce)
-// when the response arrives, when a retry is due, or when the lease ends. A backend that never
-// returns therefore can't occupy the slot forever. When a retry is sent, the first request stays in
-// flight, because a slow response would still renew the lease.
+// renew sends the renewal of k, if it is still due. It is called with one of the slots of the server
+// home (see renewalsAtOnce), and frees that slot.
 func (kp *keeper) renew(k *claim, home string) {
 	k.mu.Lock()
 	now := kp.shared.now()
@@ -163,27 +171,34 @@ func (kp *keeper) renew(k *claim, home string) {
 		kp.dequeue(k, home)
 		return
 	}
-	timeout := k.term.Try(now)
-	ctx, cancel := context.WithTimeout(k.lease.values, k.term.Patience(now))
+
+	// The request stays in flight when a retry is sent, because a slow response still renews the lease.
+	untilRetry := k.term.Try(now)
+	request, cancel := context.WithTimeout(k.lease.values, k.term.Patience(now))
 	defer cancel()
-	slot, freeSlot := context.WithTimeout(ctx, timeout)
+	// The slot ends when a retry is due, or with the lease, so a backend that never returns can't keep it.
+	slot, freeSlot := context.WithTimeout(request, untilRetry)
 	defer freeSlot()
 	overdue := slot
-	if slow := k.term.Overdue(); slow > timeout {
+	if slow := k.term.Overdue(); slow > untilRetry { // this store is always that slow, so warn later
 		var stop context.CancelFunc
-		overdue, stop = context.WithTimeout(ctx, slow)
+		overdue, stop = context.WithTimeout(request, slow)
 		defer stop()
 	}
-	k.slotUntil, k.freeSlot = now.At+timeout, freeSlot
+
+	k.slotUntil = now.At + untilRetry
+	k.freeSlot = freeSlot
 	k.renewals = append(k.renewals, &cancel)
 	kp.schedule(k)
 	k.mu.Unlock()
+
 	stop := context.AfterFunc(slot, func() { kp.dequeue(k, home) })
-	_ = k.renew(ctx, overdue) // k.renew reports errors to the observer
+	_ = k.renew(request, overdue) // k.renew reports errors to the observer
+
 	k.mu.Lock()
 	k.renewals = slices.DeleteFunc(k.renewals, func(c *context.CancelFunc) bool { return c == &cancel })
 	k.mu.Unlock()
-	if stop() {
+	if stop() { // the response has arrived before the slot ended
 		kp.dequeue(k, home)
 	}
 }
@@ -192,17 +207,22 @@ func (kp *keeper) renew(k *claim, home string) {
 // reschedules k, and starts the next renewal that is queued for the server named by home.
 func (kp *keeper) dequeue(k *claim, home string) {
 	k.mu.Lock()
-	k.slotUntil, k.freeSlot = 0, nil
+	k.slotUntil = 0
+	k.freeSlot = nil
 	kp.schedule(k)
 	k.mu.Unlock()
 
 	kp.mu.Lock()
 	defer kp.mu.Unlock()
-	if s := kp.servers[home]; len(s.waiting) > 0 {
+	s := kp.servers[home]
+	if len(s.waiting) > 0 { // the slot passes to the next renewal
 		next := s.waiting[0]
 		s.waiting = s.waiting[1:]
 		kp.shared.workers.Start(func() { kp.renew(next, home) })
-	} else if s.inFlight--; s.inFlight == 0 {
+		return
+	}
+	s.inFlight--
+	if s.inFlight == 0 {
 		delete(kp.servers, home)
 	}
 }

@@ -100,10 +100,11 @@ func newLease(w *waiter, sent term.Instant) *Lease {
 	c, o := w.lock.client, &w.lock.client.opts
 	config := term.Config{RenewEvery: o.renewEvery(), Grace: o.Grace, Drift: o.Drift, MaxHold: o.MaxHold}
 	if w.lock.every > 0 {
-		config.Pace = o.TTL
+		config.Pace = o.TTL // the claim of a Once lasts a period, but is renewed as often as any other
 	}
-	t, ok := term.Start(config, w.lock.reliableTTL(w.claim.TTL, w.claim.Grant.TTL), sent, c.now())
-	if !ok {
+
+	t, live := term.Start(config, w.lock.reliableTTL(w.claim.TTL, w.claim.Grant.TTL), sent, c.now())
+	if !live {
 		return nil
 	}
 	k := &claim{client: c, queue: w.queue, handOverUntil: never, Claim: w.claim, term: t, mayArriveUntil: w.mayArriveUntil, index: -1}
@@ -117,7 +118,8 @@ func (o *Options) renewEvery() time.Duration { return cmp.Or(o.RenewEvery, o.TTL
 func (k *claim) assignLease(w *waiter, token uint64, began time.Duration) *Lease {
 	l := &Lease{lock: w.lock, claim: k, values: context.WithoutCancel(w.ctx), token: token, began: began, endedAt: never}
 	l.announced.Add(1)
-	k.lease, k.releaseRequested = l, nil // nobody has asked the new holder to release the lock yet
+	k.lease = l
+	k.releaseRequested = nil // nobody has asked the new holder to release the lock yet
 	return l
 }
 
@@ -185,7 +187,9 @@ func (l *Lease) end(why error) {
 	if l.cause != nil {
 		return
 	}
-	l.cause, l.endedAt = why, l.claim.client.now().At
+	l.cause = why
+	l.endedAt = l.claim.client.now().At
+
 	for _, end := range l.dependents {
 		end(why)
 	}
@@ -243,8 +247,9 @@ func (l *Lease) Check(d time.Duration) error {
 	k := l.claim
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	now := k.client.now()
-	k.checkTerm(now)
+	k.checkTerm(now) // don't rely on the keeper's timer, which fires late after a pause
 	if l.cause != nil {
 		return l.cause
 	}
@@ -256,12 +261,13 @@ func (l *Lease) Check(d time.Duration) error {
 
 // checkTerm marks the lease as lost if it has expired, and reports whether a renewal is due. It is
 // called with mu held.
-func (k *claim) checkTerm(now term.Instant) (renew bool) {
-	renew = k.term.Due(now)
-	if k.term.State() == term.Lost && k.lost == nil {
+func (k *claim) checkTerm(now term.Instant) (renewalDue bool) {
+	renewalDue = k.term.Due(now) // at the expiry, this changes the term's state to Lost
+	justExpired := k.term.State() == term.Lost && k.lost == nil
+	if justExpired {
 		k.lose(&LostError{Reason: k.term.Reason()})
 	}
-	return renew
+	return renewalDue
 }
 
 // lose ends the lease as lost. It is called once, with mu held.
@@ -271,6 +277,7 @@ func (k *claim) lose(err *LostError) {
 	k.lost = err
 	k.end(k.client.fail("hold", k.Key, err))
 	k.queue.leaseEnded(l)
+
 	if f := k.client.opts.Observer.Lost; f != nil {
 		k.client.beginTask()
 		go func() {

@@ -105,11 +105,13 @@ func (l *Lock) Do(ctx context.Context, f func(ctx context.Context, lease *Lease)
 	return lease.do(ctx, f)
 }
 
+// acquire is the common part of Acquire and TryAcquire. multi is nil unless the caller is a Multi.
 func (l *Lock) acquire(ctx context.Context, wait bool, multi *multiStep) (*Lease, error) {
 	c := l.client
 	if c.bad != nil {
 		return nil, c.fail("acquire", l.key, c.bad)
 	}
+
 	call := ctx
 	if multi != nil {
 		call = multi.call // the Multi's own leases are on other keys, so don't search them
@@ -119,35 +121,42 @@ func (l *Lock) acquire(ctx context.Context, wait bool, multi *multiStep) (*Lease
 			return lease, c.fail("acquire", l.key, err)
 		}
 	}
-	inside, stuck := l.checkNesting(call)
-	w := &waiter{ctx: ctx, lock: l, claim: l.claim(wait), waits: wait, nested: inside, multi: multi}
+
+	nested, deadlocks := l.checkNesting(call)
+	w := &waiter{ctx: ctx, lock: l, claim: l.claim(wait), waits: wait, nested: nested, multi: multi}
 	return w.obtain("acquire", func() (*Lease, error) {
 		switch {
 		case c.closed.Err() != nil:
 			return nil, ErrClosed
-		case wait && stuck:
+		case wait && deadlocks:
 			return nil, ErrDeadlock
 		}
+
 		if lease, err := w.waitInClientQueue(); lease != nil || err != nil {
-			return lease, err
+			return lease, err // another goroutine has handed the lock over, or the wait has failed
 		}
-		defer w.queue.resign(w)
+		defer w.queue.resign(w) // if the store grants nothing, the next goroutine becomes the head
 		return w.run()
 	})
 }
 
-// checkNesting checks whether the caller already holds l's key. inside is true if ctx derives from a live
-// lease on that key. stuck is true if waiting for l would then deadlock, which is the case if that
-// lease or l is exclusive. The exception is a re-entrant l under an exclusive lease, which need not
-// wait.
-func (l *Lock) checkNesting(ctx context.Context) (inside, stuck bool) {
-	for at := range l.enclosingLeases(ctx) {
-		if at.Valid() {
-			held := at.exclusive()
-			inside, stuck = true, stuck || (l.exclusive() || held) && !(l.reentrant && held)
+// checkNesting reports whether ctx derives from a live lease on l's key, and whether waiting for l
+// would then deadlock.
+func (l *Lock) checkNesting(ctx context.Context) (nested, deadlocks bool) {
+	for outer := range l.enclosingLeases(ctx) {
+		if !outer.Valid() {
+			continue
+		}
+		nested = true
+
+		outerExclusive := outer.exclusive()
+		conflicts := l.exclusive() || outerExclusive
+		reenters := l.reentrant && outerExclusive // it shares the outer lease, and need not wait
+		if conflicts && !reenters {
+			deadlocks = true
 		}
 	}
-	return inside, stuck
+	return nested, deadlocks
 }
 
 // enclosingLeases yields this client's leases on l's key from which ctx was derived, innermost first.
@@ -155,7 +164,12 @@ func (l *Lock) enclosingLeases(ctx context.Context) iter.Seq[*Lease] {
 	return func(yield func(*Lease) bool) {
 		for {
 			c, ok := ctx.Value(leaseKey{}).(carrier)
-			if !ok || c.lease.lock.client.shared == l.client.shared && c.lease.lock.key == l.key && !yield(c.lease) {
+			if !ok {
+				return
+			}
+			outer := c.lease.lock
+			sameKey := outer.client.shared == l.client.shared && outer.key == l.key
+			if sameKey && !yield(c.lease) {
 				return
 			}
 			ctx = c.Context
@@ -163,19 +177,19 @@ func (l *Lock) enclosingLeases(ctx context.Context) iter.Seq[*Lease] {
 	}
 }
 
-// claim returns a claim on l, without an ID. A Once never joins the store's queue: its TTL is a
-// whole period, so a waiter that crashed would block the queue for that long.
+// claim returns a claim on l, without an ID.
 func (l *Lock) claim(wait bool) driver.Claim {
+	isOnce := l.every > 0
 	return driver.Claim{
 		Key:      l.key,
 		Label:    l.client.opts.Label,
 		Weight:   l.weight,
 		Capacity: l.capacity,
 		TTL:      l.ttl(0),
-		Queue:    wait && l.every == 0,
+		Queue:    wait && !isOnce, // the TTL of a Once is a whole period, so a waiter that crashed would block the queue for that long
 		Block:    1,
-		Persist:  l.every > 0,
-		Local:    l.every > 0,
+		Persist:  isOnce, // a period survives a reboot
+		Local:    isOnce,
 	}
 }
 
@@ -192,21 +206,17 @@ func (l *Lock) ttl(passed time.Duration) time.Duration {
 
 // reliableTTL returns how long the holder can rely on a claim on l, given the TTL that it asked for
 // and the TTL that the store granted.
-//
-// That is normally the granted TTL. A Once is different, because each of its renewals requests only
-// the rest of the period. If the store granted more than was asked, for example by rounding up, the
-// next renewal takes that extra time away, so the holder relies only on what it asked for.
-//
-// A resumed lease relies on even less. A delayed renewal from the previous holder may still reach
-// the store, and set an earlier expiry: that holder has its own estimate of when the period ends,
-// and may not use this client's Options.Grace. But no renewal requests less than Options.TTL, so
-// the lease can rely on that much.
 func (l *Lock) reliableTTL(asked, granted time.Duration) time.Duration {
 	o := &l.client.opts
 	switch {
 	case l.resumed && asked > o.TTL:
+		// A delayed renewal from the previous holder may still reach the store, and set an earlier
+		// expiry: that holder has its own estimate of when a period ends, and may not use this
+		// client's Grace. But no renewal requests less than Options.TTL.
 		return min(granted, o.TTL+o.Grace)
 	case asked > o.TTL+o.Grace:
+		// This is a Once, whose renewals request only the rest of the period. If the store granted
+		// more, for example by rounding up, the next renewal takes that extra time away.
 		return min(granted, asked)
 	}
 	return granted

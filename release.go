@@ -41,8 +41,9 @@ func (l *Lease) Release(ctx context.Context) error {
 		return errNothingHeld
 	}
 	if l.root != nil {
-		return l.leave()
+		return l.leave() // a nested re-entrant lease has no claim of its own
 	}
+
 	k, c := l.claim, l.claim.client
 	k.mu.Lock()
 	for k.lease == l && k.releasing != nil {
@@ -55,98 +56,124 @@ func (l *Lease) Release(ctx context.Context) error {
 		k.mu.Unlock()
 		return nil
 	}
+
 	now := c.now()
-	if k.checkTerm(now); k.nothingToRelease || k.lost != nil {
+	k.checkTerm(now) // a lease that has expired must be reported as lost, not as released
+	if k.nothingToRelease || k.lost != nil {
 		defer k.mu.Unlock()
 		return k.releaseEnded()
 	}
-	if wake := k.queue.handOver(k, now); wake != nil {
+
+	if wake := k.queue.handOver(k, now); wake != nil { // the next goroutine has the claim, so nothing is sent
 		k.mu.Unlock()
 		defer wake() // also if the observer panics
 		c.opts.Observer.released(l, now.At-l.began, nil)
 		return nil
 	}
+
 	k.term.Release(now)
 	c.beginStoreTask() // before k leaves the keeper, so that Close either finds k or waits for endRelease
-	k.end(ErrReleased)
+	k.end(ErrReleased) // cancels the work's context before another client can get the key
 	k.releasing = make(chan struct{})
-	claim, end := k.claimToRelease(now), min(now.At+releaseTimeout, k.term.Deadline()+c.opts.Grace)
+	claim := k.claimToRelease(now)
+	giveUpAt := min(now.At+releaseTimeout, k.storeExpiry())
 	k.mu.Unlock()
-	return k.endRelease(claim, now.At, c.release(ctx, claim, end))
+
+	err := c.release(ctx, claim, giveUpAt)
+	return k.endRelease(claim, now.At, err)
 }
 
 // endRelease records err, the result of a release that began at the time sent, and returns the
-// error for the caller. If the store has not confirmed the release, endRelease retries it in the
-// background.
+// error for the caller.
 func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) error {
 	c := k.client
 	now := c.now().At
-	decided := err == nil || errors.Is(err, driver.ErrLost)
+	confirmed := err == nil || errors.Is(err, driver.ErrLost) // either way, the store no longer has the claim
+
 	k.mu.Lock()
 	close(k.releasing)
 	k.releasing = nil
-	again := k.releaseUnconfirmed
-	if again {
+	repeated := k.releaseUnconfirmed // the caller has called Release before, without a result
+	if repeated {
 		err = afterUnknownOutcome(err)
 	}
 	err = c.fail("release", claim.Key, err)
-	k.releaseUnconfirmed = !decided
-	if decided {
-		k.nothingToRelease, k.releaseResult = true, err
+	k.releaseUnconfirmed = !confirmed
+	if confirmed {
+		k.nothingToRelease = true
+		k.releaseResult = err
 	}
-	l, end, late := k.lease, k.term.Deadline()+c.opts.Grace, k.mayArriveUntil
+	l := k.lease
+	expiry := k.storeExpiry()
+	mayArriveUntil := k.mayArriveUntil
 	k.queue.leaseEnded(l)
 	k.mu.Unlock()
-	if decided {
-		c.releaseAgain(claim, sent, late, err)
+
+	if confirmed {
+		c.releaseAgain(claim, sent, mayArriveUntil, err)
 	} else {
-		claim := claim // copied, so that claim escapes to the heap only on this path
+		claim, err := claim, err // copied, so that they escape to the heap only on this path
 		c.background(func() {
-			err := err
-			if end > c.now().At {
-				err = c.release(context.Background(), claim, end) // the result is not reported: Release has already returned an error to its caller
-			}
-			// A permission error may be temporary, so retry every second until the claim expires. Close
-			// interrupts the sleep, and so does not wait for these retries.
-			for retry.Denied(err) && c.now().At+time.Second < end && sleep(c.closed, time.Second) == nil {
-				err = c.release(context.Background(), claim, end)
-			}
-			c.releaseAgain(claim, sent, late, err)
+			err := c.retryRelease(claim, expiry, err)
+			c.releaseAgain(claim, sent, mayArriveUntil, err)
 		})
 	}
+
 	c.endStoreTask() // after any retry has begun its own task, and before the observer, which might call Close
-	if !again {
+	if !repeated {
 		c.opts.Observer.released(l, now-l.began, err)
 	}
 	return err
 }
 
-// releaseAgain guards against an acquire request that got no response, and is still on its way. If
-// that request reaches the store after the release, it locks the key again. It can arrive until the
-// time late, so releaseAgain releases the claim once more after that, in the background.
+// retryRelease repeats a release that has failed with err, at most until the claim's expiry. It returns
+// the last result, which no caller gets: Release has already returned err.
+func (c *Client) retryRelease(claim driver.Claim, expiry time.Duration, err error) error {
+	if expiry > c.now().At {
+		err = c.release(context.Background(), claim, expiry)
+	}
+
+	// c.release gives up at a permission error, but that may be temporary too.
+	for retry.Denied(err) && c.now().At+time.Second < expiry {
+		if sleep(c.closed, time.Second) != nil {
+			break // Close does not wait for these retries
+		}
+		err = c.release(context.Background(), claim, expiry)
+	}
+	return err
+}
+
+// storeExpiry returns the earliest time at which the store drops k by itself. It is called with mu held.
+func (k *claim) storeExpiry() time.Duration { return k.term.Deadline() + k.client.opts.Grace }
+
+// releaseAgain guards against an acquire request that got no response, and can arrive until
+// mayArriveUntil. If that request reaches the store after the release, it locks the key again, so
+// releaseAgain releases the claim once more after that time, in the background.
 //
-// The arguments sent and err are the start time and the result of the first release. A release with
-// a Keep is not repeated.
-func (c *Client) releaseAgain(claim driver.Claim, sent, late time.Duration, err error) {
+// The arguments sent and err are the start time and the result of the first release.
+func (c *Client) releaseAgain(claim driver.Claim, sent, mayArriveUntil time.Duration, err error) {
 	if err != nil && !errors.Is(err, driver.ErrLost) {
 		// The store has not confirmed the first release. Repeat it only if the acquire can still arrive
 		// from now on, so that an unresponsive store does not keep Close waiting.
 		sent = c.now().At
 	}
-	if mayFollow(late, sent) && claim.Keep == 0 {
+
+	keyStaysLocked := claim.Keep != 0 // by MinHold, or by the period of a Once
+	if mayFollow(mayArriveUntil, sent) && !keyStaysLocked {
 		claim := claim // copied, so that claim escapes to the heap only on this path
-		c.background(func() { c.withdraw(claim, late) })
+		c.background(func() { c.withdraw(claim, mayArriveUntil) })
 	}
 }
 
-// releaseEnded returns the result of Release for a lease that has already ended. If the lease expired on
-// the client's clock, the store may still have the claim. The call to Release shows that the work
-// has stopped, so the claim can now be withdrawn. It is called with mu held.
+// releaseEnded returns the result of Release for a lease that has already ended. It is called with mu
+// held.
 func (k *claim) releaseEnded() error {
 	if k.lost == nil {
-		return k.releaseResult
+		return k.releaseResult // it was released or detached before
 	}
 	if !k.nothingToRelease {
+		// The lease expired on the client's clock, so the store may still have the claim. The call to
+		// Release shows that the work has stopped, so the claim can now be withdrawn.
 		k.withdrawInBackground()
 	}
 	return k.client.fail("release", k.Key, k.lost)
@@ -155,8 +182,9 @@ func (k *claim) releaseEnded() error {
 // withdrawInBackground removes k, whose lease has ended, from the store. It is called with mu held.
 func (k *claim) withdrawInBackground() {
 	k.nothingToRelease = true
-	claim, late := k.claimToRelease(k.client.now()), k.mayArriveUntil
-	k.client.background(func() { k.client.withdraw(claim, late) })
+	claim := k.claimToRelease(k.client.now())
+	mayArriveUntil := k.mayArriveUntil
+	k.client.background(func() { k.client.withdraw(claim, mayArriveUntil) })
 }
 
 // endClosed ends the lease because its client is being closed.
@@ -165,71 +193,79 @@ func (k *claim) endClosed() error {
 	k.mu.Lock()
 	now := c.now()
 	k.checkTerm(now)
-	if k.term.State() != term.Live {
+	if k.term.State() != term.Live { // it has expired, or a Release has begun
 		k.mu.Unlock()
 		return nil
 	}
+
 	k.nothingToRelease = true
 	k.lose(&LostError{Reason: driver.Closed})
 	if k.lease.lock.resumed && !k.lease.used { // Resume is about to fail: keep the key locked, so that the handle stays usable
 		k.mu.Unlock()
 		return nil
 	}
-	claim, end, late := k.claimToRelease(now), min(now.At+closeTimeout-time.Second, k.term.Deadline()), k.mayArriveUntil
+	claim := k.claimToRelease(now)
+	giveUpAt := min(now.At+closeTimeout-time.Second, k.term.Deadline()) // before Close gives up, so that its error names the key
+	mayArriveUntil := k.mayArriveUntil
 	k.mu.Unlock()
-	err := c.release(context.Background(), claim, end)
-	c.releaseAgain(claim, now.At, late, err)
+
+	err := c.release(context.Background(), claim, giveUpAt)
+	c.releaseAgain(claim, now.At, mayArriveUntil, err)
 	if errors.Is(err, driver.ErrLost) {
-		err = nil
+		return nil // the claim is gone, which is all that Close wants
 	}
 	return c.fail("release", claim.Key, err)
 }
 
-// claimToRelease returns the claim to send in a release request. It sets Keep, the time for which the store
-// keeps the key locked after the release, to what remains of MinHold or of the period of a Once. If
-// no work was done under the lease (see Lease.used), Keep stays 0. It is called with mu held.
+// claimToRelease returns the claim to send in a release request. Its Keep is the time for which the
+// store keeps the key locked after the release. It is called with mu held.
 func (k *claim) claimToRelease(now term.Instant) driver.Claim {
 	claim, l := k.Claim, k.lease
-	if l.used {
-		claim.Keep = max(0, l.lock.minHold()-(now.At-l.began))
+	if l.used { // otherwise no work was done, so neither MinHold nor the period of a Once applies
+		held := now.At - l.began
+		claim.Keep = max(0, l.lock.minHold()-held)
 	}
 	return claim
 }
 
-// release sends a release request for claim, and retries until the store confirms it, or reports
-// that the claim is lost. It then returns nil or ErrLost. If the client's clock reaches end first,
-// release returns the last error, but it always makes at least one attempt. It does not retry if
-// the store's client is closed, or if the store denies permission.
-func (c *Client) release(ctx context.Context, claim driver.Claim, end time.Duration) error {
+// release sends a release request for claim, at least once, and retries it until giveUpAt on the
+// client's clock. It returns nil or ErrLost if the store has confirmed it, and otherwise the last error.
+func (c *Client) release(ctx context.Context, claim driver.Claim, giveUpAt time.Duration) error {
 	ctx = context.WithoutCancel(ctx)
-	doubt, patience := false, min(c.opts.TTL/6, 2*time.Second)
-	for next := 10 * time.Millisecond; ; next = min(2*next, time.Second) {
-		// An attempt normally times out at end or sooner, but always gets at least 50ms. The other
-		// limit, patience, is a few seconds at most even for a long TTL, so that a lost request is
-		// retried promptly.
-		timeout := max(50*time.Millisecond, min(patience, end-c.now().At))
-		r, _ := workers.Ask(ctx, c.workers, timeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, c.backend.Release(ctx, claim) })
+	mayHaveReleased := false                    // an earlier attempt had an unknown outcome
+	longest := min(c.opts.TTL/6, 2*time.Second) // short even for a long TTL, so that a lost request is retried promptly
+	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+		timeout := min(longest, giveUpAt-c.now().At)
+		timeout = max(timeout, 50*time.Millisecond) // even after giveUpAt, an attempt gets a chance
+		r, _ := workers.Ask(ctx, c.workers, timeout, func(ctx context.Context) (struct{}, error) {
+			return struct{}{}, c.backend.Release(ctx, claim)
+		})
 		err := r.Err
-		if doubt {
+		if mayHaveReleased {
 			err = afterUnknownOutcome(err)
 		}
-		if err == nil || errors.Is(err, driver.ErrLost) || retry.Hopeless(err) || c.now().At+next >= end {
+
+		switch {
+		case err == nil, errors.Is(err, driver.ErrLost): // the store no longer has the claim
+			return err
+		case retry.Hopeless(err): // the store's client is closed, or the store denies permission
+			return err
+		case c.now().At+pause >= giveUpAt:
 			return err
 		}
-		doubt = doubt || unknown(err)
+
+		mayHaveReleased = mayHaveReleased || unknown(err)
 		if c.now().At >= c.at(r.Deadline) { // the attempt timed out: give the next one longer, in case the store is only slow
-			patience = min(2*timeout, releaseTimeout)
+			longest = min(2*timeout, releaseTimeout)
 		}
-		_ = sleep(context.Background(), next)
+		_ = sleep(context.Background(), pause)
 	}
 }
 
-// afterUnknownOutcome interprets the error of a release that was retried after an unknown outcome. If the
-// claim is gone, the first release probably removed it, so ErrLost counts as success, unless the
-// store reports a forced release.
+// afterUnknownOutcome interprets the error of a release that was retried after an unknown outcome.
 func afterUnknownOutcome(err error) error {
 	if errors.Is(err, driver.ErrLost) && asLost(err).Reason != driver.Forced {
-		return nil
+		return nil // the first release probably removed the claim
 	}
 	return err
 }

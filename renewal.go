@@ -42,14 +42,17 @@ func (l *Lease) restart(ctx context.Context, op string, send restarter) error {
 	now := k.client.now()
 	timeout := min(k.term.Patience(now), k.term.End()-now.At)
 	k.mu.Unlock()
+
 	resend := func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
 		return retry.IfDisconnected(ctx, func() (driver.Grant, error) { return send(ctx, claim) })
 	}
-	r, later := workers.Ask(ctx, k.client.workers, timeout, func(ctx context.Context) (struct{}, error) { return struct{}{}, k.restart(ctx, op, resend) })
-	if later != nil {
+	r, pending := workers.Ask(ctx, k.client.workers, timeout, func(ctx context.Context) (struct{}, error) {
+		return struct{}{}, k.restart(ctx, op, resend)
+	})
+	if pending != nil { // there is no response yet; if one arrives, k.restart still applies it
 		return k.client.fail(op, k.Key, r.Err)
 	}
-	return cmp.Or(l.Check(0), r.Err)
+	return cmp.Or(l.Check(0), r.Err) // the end of the lease matters more than the request's error
 }
 
 // errAlreadyReported marks a renewal failure that has already been reported to the observer.
@@ -62,7 +65,8 @@ func (k *claim) renew(ctx, overdue context.Context) error {
 	return k.restart(ctx, "renew", func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
 		stop := context.AfterFunc(overdue, k.reportOverdue)
 		grant, err := k.client.backend.Renew(ctx, claim)
-		if !stop() && err != nil {
+		reported := !stop()
+		if reported && err != nil {
 			err = errors.Join(errAlreadyReported, err)
 		}
 		return grant, err
@@ -73,73 +77,77 @@ func (k *claim) renew(ctx, overdue context.Context) error {
 func (k *claim) reportOverdue() {
 	c := k.client
 	k.mu.Lock()
-	l, live, left := k.lease, k.term.State() == term.Live, k.term.Left(c.now())
+	l := k.lease
+	live := k.term.State() == term.Live
+	left := k.term.Left(c.now())
 	k.mu.Unlock()
+
 	if f := c.opts.Observer.RenewFailed; f != nil && live {
 		f(l, c.fail("renew", k.Key, fmt.Errorf("%w: %w", context.DeadlineExceeded, workers.ErrNoAnswer)), left)
 	}
 }
 
-// restart sends one renewal or downgrade, and applies the result: renewed, lost, rejected or
-// unknown. The last two leave the deadline unchanged. The lease expires on time even if send never
-// returns. The observer is called without mu held, because it may be slow or call the lease's
-// methods.
+// restart sends one renewal or downgrade, and applies the result. The lease expires on time even if
+// send never returns.
 func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 	c := k.client
 	k.mu.Lock()
-	claim, l, ended := k.Claim, k.lease, k.lease.cause
+	claim := k.Claim
+	l := k.lease
+	ended := l.cause
 	k.mu.Unlock()
 	if ended != nil {
 		return ended // the lease was released or lost before the request could be sent
 	}
-	sent := c.now()
+
+	sent := c.now() // before the request, because the new deadline counts from here
 	claim.TTL = l.lock.ttl(sent.At - l.began)
 	grant, err := send(ctx, claim)
 
 	k.mu.Lock()
-	l, now := k.lease, c.now()
+	l = k.lease // the claim may have been handed over meanwhile
+	now := c.now()
 	left := k.term.Left(now)
-	if err == nil && grant.Units != 0 && grant.Units < k.Units() {
-		// The store says that the claim has fewer units than we think, so it was downgraded. Our own
-		// Downgrade updates k before it sends anything, so this was done by another process that
-		// resumed the same handle.
+
+	// Our own Downgrade updates k before it sends anything. If the store has fewer units than k, another
+	// process has resumed the same handle, and downgraded the claim.
+	reportsUnits := err == nil && grant.Units != 0
+	if reportsUnits && grant.Units < k.Units() {
 		err = handle.Outdated()
 	}
+
 	switch {
-	case errors.Is(err, driver.ErrLost):
+	case errors.Is(err, driver.ErrLost): // the store no longer has the claim
 		if k.term.State() == term.Live {
 			k.nothingToRelease = true
 			k.lose(asLost(err))
 		}
+
 	case err == nil:
 		k.checkTerm(now)
 		every := max(c.opts.renewEvery(), minRenewEvery)
 		jitter := dice.N(l.values, every/5) - every/10
 		if !k.term.Renewed(l.lock.reliableTTL(claim.TTL, grant.TTL), sent, now, jitter) {
-			k.withdrawLateRenewal(now)
+			k.withdrawLateRenewal(now) // the lease ended before the response arrived, and stays ended
 			break
 		}
-		grant.Token, grant.Block = k.Grant.Token, k.Grant.Block // keep the claim's tokens: a renewal never changes them
-		if sent.At < k.term.Sent().At {
-			// The responses arrived out of order: a renewal that was sent after this one has already
-			// succeeded. Keep the store's timestamp from that newer renewal, because Detach copies it
-			// into the handle.
-			grant.Now = k.Grant.Now
-		}
-		k.Grant = grant
+		k.updateGrant(grant, sent)
 		c.keeper.schedule(k)
-		asked := k.recordNotice(grant.Notice)
-		k.mu.Unlock()
+		newRequest := k.recordNotice(grant.Notice)
+
+		k.mu.Unlock() // the observer may be slow, or call the lease's methods
 		if f := c.opts.Observer.Renewed; f != nil {
 			f(l, now.At-sent.At, left)
 		}
-		if f := c.opts.Observer.Asked; f != nil && asked {
+		if f := c.opts.Observer.Asked; f != nil && newRequest {
 			f(l, *grant.Notice)
 		}
 		return nil
-	case k.term.State() == term.Live:
+
+	case k.term.State() == term.Live: // the request was rejected, or its outcome is unknown: the deadline stays
 		k.term.Failed(now)
 		c.keeper.schedule(k)
+
 		k.mu.Unlock()
 		err = c.fail(op, k.Key, err)
 		if f := c.opts.Observer.RenewFailed; f != nil && !errors.Is(err, errAlreadyReported) {
@@ -147,21 +155,37 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 		}
 		return err
 	}
+
 	defer k.mu.Unlock()
-	return l.cause
+	return l.cause // the lease has ended
 }
 
-// withdrawLateRenewal handles a renewal that succeeded after the lease was lost. The lease is not revived, but
-// the renewal has extended the claim in the store, so it withdraws the claim. The holder's
-// work may still be stopping, so it first waits until the claim would have expired without this
-// renewal, including Grace. Close does not wait for that withdrawal. It is called with mu held.
-func (k *claim) withdrawLateRenewal(now term.Instant) {
-	if k.lost != nil && !k.nothingToRelease {
-		end, claim := k.term.Deadline()+k.client.opts.Grace, k.claimToRelease(now)
-		k.client.background(func() {
-			if sleep(k.client.closed, end-k.client.now().At) == nil {
-				k.client.withdraw(claim, 0)
-			}
-		})
+// updateGrant records the response to a renewal that was sent at sent. It is called with mu held.
+func (k *claim) updateGrant(grant driver.Grant, sent term.Instant) {
+	grant.Token, grant.Block = k.Grant.Token, k.Grant.Block // a renewal never changes the claim's tokens
+	if sent.At < k.term.Sent().At {
+		// The responses arrived out of order: a renewal that was sent after this one has already
+		// succeeded. Keep the store's timestamp from that newer renewal, because Detach copies it
+		// into the handle.
+		grant.Now = k.Grant.Now
 	}
+	k.Grant = grant
+}
+
+// withdrawLateRenewal handles a renewal that succeeded after the lease had ended, and so has extended
+// a claim that nobody holds. It is called with mu held.
+func (k *claim) withdrawLateRenewal(now term.Instant) {
+	if k.lost == nil || k.nothingToRelease {
+		return // a release or a withdrawal has taken care of the claim
+	}
+
+	expiryWithoutRenewal := k.storeExpiry()
+	claim := k.claimToRelease(now)
+	k.client.background(func() {
+		// The holder's work may still be stopping, so don't free the key any earlier.
+		if sleep(k.client.closed, expiryWithoutRenewal-k.client.now().At) != nil {
+			return // Close does not wait for this withdrawal
+		}
+		k.client.withdraw(claim, 0)
+	})
 }

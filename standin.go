@@ -58,14 +58,15 @@ func (w *waiter) sameRequest(other *waiter) bool {
 	return w.lock.claim(true) == other.lock.claim(true) && w.lock.client.opts.Handover == other.lock.client.opts.Handover
 }
 
-// needsStandIn reports whether a head has given up, the first waiter has used half of its time,
-// and the second could inherit its place. It is called with mu held.
+// needsStandIn reports whether the next head should be a stand-in. It is called with mu held.
 func (q *queue) needsStandIn() bool {
-	if !q.headGaveUp || len(q.waiters) < 2 {
+	switch {
+	case !q.headGaveUp, // nothing suggests an overload
+		len(q.waiters) < 2: // nobody could inherit its place
 		return false
 	}
-	first := q.waiters[0]
-	return first.pastHalfTime() && first.sameRequest(q.waiters[1])
+	first, second := q.waiters[0], q.waiters[1]
+	return first.pastHalfTime() && first.sameRequest(second)
 }
 
 // standIn returns the head if it is a stand-in, and otherwise nil. It is called with mu held.
@@ -97,7 +98,7 @@ func (q *queue) startStandIn() {
 
 // firstLeft is called, with queues.mu held, after the first waiter has given up. That is the only
 // time at which a stand-in is dismissed, so no waiter loses a place that it would have kept as the
-// head. The stand-in stays for the next waiter, unless it has queued almost as long as gone did.
+// head.
 func (s *standIn) firstLeft(gone *waiter) {
 	s.lostCaller = true
 	waiters := s.queue.waiters
@@ -105,34 +106,39 @@ func (s *standIn) firstLeft(gone *waiter) {
 		s.dismiss()
 		return
 	}
+
 	s.values.borrow(waiters[0].ctx)
-	if !s.sameRequest(waiters[0]) || s.waited() > longestStay(gone) {
+	switch {
+	case !s.sameRequest(waiters[0]), // the next waiter could not use the grant
+		s.waited() > longestStay(gone): // it has queued almost as long as gone did
 		s.dismiss()
 	}
 }
 
 // request is [waiter.run] for a stand-in, but ends at the first store error. The first waiter then
 // becomes the head itself, and decides whether to retry.
-//
-// If the stand-in is dismissed after longSilence without any response, that counts as a store error.
-// Otherwise the waiters would blame the last known holder for as long as the store hangs.
 func (s *standIn) request() {
 	c := s.lock.client
 	s.claim.ID = c.nextID()
 	result, err := s.attempt()
-	if err != nil && s.attempts > 0 && s.waited() > s.longSilence() {
+	dismissedInFlight := err != nil && s.attempts > 0
+	if dismissedInFlight && s.waited() > s.longSilence() {
+		// Count this as a store error. Otherwise the waiters would blame the last known holder for as
+		// long as the store hangs.
 		s.recordFailure(workers.ErrNoAnswer, s.began)
 	}
+
 	for errors.Is(result.err, driver.ErrHeld) {
 		held := asHeld(result.err)
 		s.ahead = max(s.ahead, held.Place-1)
 		if s.handleHeld(held, result.sent.At) != nil {
-			return
+			return // it was dismissed, and handleHeld has withdrawn the claim
 		}
 		result, err = s.attempt()
 	}
+
 	switch {
-	case err != nil: // attempt has withdrawn the claim
+	case err != nil: // it was dismissed, and attempt has withdrawn the claim
 	case result.err != nil:
 		s.recordFailure(result.err, result.sent.At-result.priorOutage)
 		c.opts.Observer.trouble("acquire", s.claim.Key, result.err)
@@ -146,16 +152,19 @@ func (s *standIn) request() {
 }
 
 // deliver turns the grant, whose request was sent at sent, into a lease for the first goroutine that
-// still waits. The lease has that caller's options and context values. deliver reports false if the
-// caller can't use the grant, or if there is none.
+// still waits, and reports whether it has done so. The lease has that caller's options and context values.
 func (s *standIn) deliver(sent term.Instant) (delivered bool) {
 	q := s.queue
 	q.update(func() {
 		i := q.firstWaiting()
-		if i < 0 || !s.sameRequest(q.waiters[i]) {
+		switch {
+		case i < 0, // nobody waits
+			!s.sameRequest(q.waiters[i]): // the caller wants another claim, such as one with another TTL
 			return
 		}
-		next, now := q.waiters[i], s.lock.client.now()
+
+		next := q.waiters[i]
+		now := s.lock.client.now()
 		// The store may have lost the grant while its response was in flight, and granted the key to another
 		// client. A call that began after that must get a greater token, so it needs a new request.
 		if next.began > sent.At {
@@ -163,14 +172,17 @@ func (s *standIn) deliver(sent term.Instant) (delivered bool) {
 		}
 		l := newLease(&waiter{ctx: next.ctx, lock: next.lock, claim: s.claim, mayArriveUntil: s.mayArriveUntil, place: s.place}, sent)
 		if l == nil {
-			return
+			return // the grant arrived after its lease would have expired
 		}
+
 		l.claim.handOverUntil = s.handOverDeadline(next, now.At, now.At-sent.At)
 		q.waiters = slices.Delete(q.waiters, i, i+1)
 		q.setLease(l, now)
-		next.handed, next.attempts, delivered = l, s.attempts, true
+		next.handed = l
+		next.attempts = s.attempts
 		next.answer.held = s.answer.held
 		close(next.dequeued)
+		delivered = true
 	})
 	return delivered
 }

@@ -41,7 +41,9 @@ func (w *waiter) nextAlarm(roundTrip time.Duration) (alarm, time.Duration) {
 // wait sleeps until the backend signals that another attempt may succeed, or until the next alarm.
 // roundTrip is how long the last attempt took.
 func (w *waiter) wait(roundTrip time.Duration) error {
-	c, claim, held := w.lock.client, w.claim, w.answer.held
+	c := w.lock.client
+	claim := w.claim // copied, because the backend may use it after wait has returned
+	held := w.answer.held
 	w.reportWaiting(held)
 	ctx, stop := c.whileOpen(w.ctx)
 	defer stop()

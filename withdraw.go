@@ -16,7 +16,8 @@ func (w *waiter) withdraw() {
 	if !w.mayBeStored {
 		return
 	}
-	c, claim, mayArriveUntil := w.lock.client, w.claim, w.mayArriveUntil
+	c := w.lock.client
+	claim, mayArriveUntil := w.claim, w.mayArriveUntil // copied, because w may continue with a new ID
 	c.background(func() { c.withdraw(claim, mayArriveUntil) })
 }
 
@@ -24,7 +25,10 @@ func (w *waiter) withdraw() {
 // overtook that attempt would leave a lock that nobody holds. It therefore first waits for the
 // response, or for the attempt's deadline, after which the store no longer grants it.
 func (w *waiter) withdrawInFlight(response <-chan workers.Reply[driver.Grant], deadline time.Duration) {
-	c, claim, mayArriveUntil, storedEarlier := w.lock.client, w.claim, w.mayArriveUntil, w.mayBeStored
+	c := w.lock.client
+	claim := w.claim
+	mayArriveUntil := w.mayArriveUntil
+	storedEarlier := w.mayBeStored
 	leavesQueue := w.leaving.due && !w.hasUnansweredAttempt()
 	c.background(func() {
 		timer := time.NewTimer(deadline + lateSlack - c.now().At)
@@ -38,7 +42,8 @@ func (w *waiter) withdrawInFlight(response <-chan workers.Reply[driver.Grant], d
 				claim.Grant = r.Value
 			case unknown(r.Err):
 				mayArriveUntil = max(mayArriveUntil, deadline)
-			case leftNoTrace && !storedEarlier, leavesQueue && errors.Is(r.Err, driver.ErrHeld):
+			case leftNoTrace && !storedEarlier, // the store never had the claim
+				leavesQueue && errors.Is(r.Err, driver.ErrHeld): // the attempt itself has taken the claim out of the queue
 				return
 			}
 		case <-timer.C:
@@ -52,7 +57,8 @@ func (w *waiter) withdrawInFlight(response <-chan workers.Reply[driver.Grant], d
 // unknown outcome. It retries until the store confirms or the claim expires. If an unanswered
 // attempt can still reach the store, withdraw releases once more after mayArriveUntil.
 func (c *Client) withdraw(claim driver.Claim, mayArriveUntil time.Duration) {
-	end, unanswered := max(c.now().At, mayArriveUntil)+claim.TTL, mayArriveUntil > 0
+	end := max(c.now().At, mayArriveUntil) + claim.TTL
+	unanswered := mayArriveUntil > 0
 	if unanswered && claim.Keep == 0 {
 		claim.Grant = driver.Grant{} // release by ID alone: a delayed attempt may be granted with a different token
 	}

@@ -59,36 +59,48 @@ const MaxToken = 1<<53 - 1
 func (l *Line) Acquire(c Claim, now Instant) (Grant, error) {
 	l.Expire(now)
 	i := l.find(c.ID)
+	inLine := i >= 0
+
 	switch {
-	case i >= 0 && (l.Entries[i].Kept || l.Entries[i].Foreign):
+	case inLine && l.Entries[i].Kept: // it was released, and only keeps the key locked
 		return Grant{}, l.lost(c.ID)
-	case i >= 0 && l.Entries[i].Held: // already granted, as in a retry after a lost response
+	case inLine && l.Entries[i].Foreign: // another program's lock has the same ID
+		return Grant{}, l.lost(c.ID)
+	case inLine && l.Entries[i].Held: // already granted, as in a retry after a lost response
 		e := &l.Entries[i]
 		if c.Downgrade && c.Units() < e.Claim.Units() {
 			e.Claim.Weight, e.Claim.Capacity = c.Weight, c.Capacity
 		}
 		return l.restart(e, c, now), nil
-	case c.Downgrade, i < 0 && l.ended(c.ID):
+	case c.Downgrade: // only a holder can downgrade
+		return Grant{}, l.lost(c.ID)
+	case !inLine && l.ended(c.ID): // a late duplicate must not lock the key again
 		return Grant{}, l.lost(c.ID)
 	case l.Last > MaxToken-MaxBlock:
 		return Grant{}, fmt.Errorf("%w: the key has run out of fencing tokens", ErrRefused)
-	case i < 0:
+	}
+
+	// A new claim joins the end of the line. A waiter keeps its place, and its TTL restarts.
+	if !inLine {
 		l.Entries = append(l.Entries, Entry{Since: now.Clock})
 		i = len(l.Entries) - 1
 	}
 	e := &l.Entries[i]
 	c.Grant = Grant{} // ignore the caller's value: nothing has been granted yet
-	e.Claim, e.Expires = c, now.Clock+c.TTL
-	if !l.room(i) {
-		h := l.held(i, now)
-		if !c.Queue {
-			h.Place = 0
-			l.Entries = slices.Delete(l.Entries, i, i+1)
-		}
-		return Grant{}, h
+	e.Claim = c
+	e.Expires = now.Clock + c.TTL
+
+	if l.room(i) {
+		l.grant(e, now)
+		return e.Claim.Grant, nil
 	}
-	l.grant(e, now)
-	return e.Claim.Grant, nil
+
+	held := l.held(i, now)
+	if !c.Queue { // a claim that does not wait leaves nothing behind
+		held.Place = 0
+		l.Entries = slices.Delete(l.Entries, i, i+1)
+	}
+	return Grant{}, held
 }
 
 // Ready reports whether c already holds the key, or no other claim would block an Acquire of c.
@@ -107,33 +119,46 @@ func (l *Line) Ready(c Claim, now Instant) bool {
 func (l *Line) Renew(c Claim, now Instant) (Grant, error) {
 	l.Expire(now)
 	i := l.find(c.ID)
-	if i < 0 || !l.Entries[i].Held || l.Entries[i].Kept || l.Entries[i].Foreign || l.Entries[i].Claim.Grant.Token != c.Grant.Token {
+	if i < 0 {
 		return Grant{}, l.lost(c.ID)
 	}
+
+	e := &l.Entries[i]
+	switch {
+	case !e.Held, // it is only waiting
+		e.Kept,                               // it was released
+		e.Foreign,                            // another program's lock has the same ID
+		e.Claim.Grant.Token != c.Grant.Token: // the entry is another grant with the same ID
+		return Grant{}, l.lost(c.ID)
+	}
+
 	l.Last = max(l.Last, c.Floor)
-	return l.restart(&l.Entries[i], c, now), nil
+	return l.restart(e, c, now), nil
 }
 
 // Release withdraws a claim. See [Backend.Release].
 func (l *Line) Release(c Claim, now Instant) error {
 	l.Expire(now)
+	hasToken := c.Grant.Token != 0
 	i := l.find(c.ID)
-	if i >= 0 && l.Entries[i].Foreign {
-		i = -1
-	}
-	if i >= 0 && c.Grant.Token != 0 && c.Grant.Token != l.Entries[i].Claim.Grant.Token {
-		i = -1 // the tokens differ: c's grant has ended, and the entry belongs to a later request with the same ID, so leave it
-	}
 	switch {
-	case i < 0 && c.Grant.Token == 0:
+	case i < 0:
+	case l.Entries[i].Foreign:
+		i = -1 // another program's lock has the same ID, so leave it
+	case hasToken && c.Grant.Token != l.Entries[i].Claim.Grant.Token:
+		i = -1 // c's grant has ended, and the entry belongs to a later request with the same ID, so leave it
+	}
+
+	switch {
+	case i < 0 && !hasToken:
 		return nil // never granted
 	case i < 0:
 		return l.lost(c.ID)
 	case l.Entries[i].Kept:
-		return nil
+		return nil // a duplicate release does not change the time for which the key is kept
 	case l.Entries[i].Held && c.Keep > 0:
 		l.Entries[i].Kept = true
-		l.Entries[i].Expires = now.Clock + min(c.Keep, math.MaxInt64-now.Clock)
+		l.Entries[i].Expires = now.Clock + min(c.Keep, math.MaxInt64-now.Clock) // without overflow
 		return nil
 	}
 	l.Entries = slices.Delete(l.Entries, i, i+1)
@@ -199,53 +224,55 @@ func (l *Line) NextExpiry() (time.Duration, bool) {
 	return slices.MinFunc(l.Entries, func(a, b Entry) int { return cmp.Compare(a.Expires, b.Expires) }).Expires, true
 }
 
-// room reports whether entry i can be granted, by the rule in the package comment. The sum can't
-// overflow an int64: there are fewer than 2^32 entries, each of less than 2^31 units.
+// room reports whether entry i can be granted, by the rule in the package comment.
 func (l *Line) room(i int) bool {
-	var units int64
+	var heldUnits int64 // can't overflow: there are fewer than 2^32 entries, each of less than 2^31 units
 	for j := range l.Entries {
 		e := &l.Entries[j]
 		switch {
 		case j == i:
 		case e.Held:
-			units += int64(e.Claim.Units())
+			heldUnits += int64(e.Claim.Units())
 		case j < i:
 			return false // an earlier waiter goes first
 		}
 	}
+
 	c := l.Entries[i].Claim
 	if c.Exclusive() {
-		return units == 0
+		return heldUnits == 0
 	}
-	return units+int64(c.Weight) <= int64(c.Capacity)
+	return heldUnits+int64(c.Weight) <= int64(c.Capacity)
 }
 
 // grant marks e as held, and gives it its token. No other method creates tokens.
-//
-// Normally the token is the next number, or the wall clock in microseconds if that is higher, so
-// that tokens keep increasing even if the counter is lost.
-//
-// A quorum client proposes a token in Floor, so that all its nodes grant the same value. The
-// proposal is used if it is higher than the counter. It is ignored if it is more than a second
-// ahead of the clock, because a client with a wrong clock must not exhaust the key's tokens.
 func (l *Line) grant(e *Entry, now Instant) {
-	token := l.Last + 1
-	switch floor := e.Claim.Floor; {
-	case floor == 0:
-		token = max(token, micros(now.Wall))
-	case l.Last == 0:
-		token = max(token, micros(now.Wall.Add(-time.Second)))
-		fallthrough
-	default:
-		if floor <= micros(now.Wall.Add(time.Second)) {
-			token = max(token, floor)
-		}
-	}
+	token := l.nextToken(e.Claim.Floor, now.Wall)
 	block := max(e.Claim.Block, 1)
-	l.Last, l.LastID = token+uint64(block)-1, e.Claim.ID
-	e.Held, e.Since = true, now.Clock
+	l.Last = token + uint64(block) - 1
+	l.LastID = e.Claim.ID
+
+	e.Held = true
+	e.Since = now.Clock
 	e.Claim.Grant = Grant{Token: token, Block: block, Holder: e.Claim.ID}
 	e.Claim.Grant = l.answer(e, now)
+}
+
+// nextToken returns a token above l.Last. A quorum client proposes one, so that all its nodes grant
+// the same value. For other clients, proposed is 0.
+func (l *Line) nextToken(proposed uint64, wall time.Time) uint64 {
+	token := l.Last + 1
+	if proposed == 0 {
+		return max(token, micros(wall)) // so that tokens keep increasing even if the counter is lost
+	}
+
+	if l.Last == 0 {
+		token = max(token, micros(wall.Add(-time.Second))) // the counter may have been lost
+	}
+	if proposed > micros(wall.Add(time.Second)) {
+		return token // a client with a wrong clock must not exhaust the key's tokens
+	}
+	return max(token, proposed)
 }
 
 // micros returns t as Unix microseconds, or 0 if t is before 1970.
@@ -253,11 +280,15 @@ func micros(t time.Time) uint64 { return uint64(max(0, t.UnixMicro())) }
 
 // restart sets e to expire c.TTL from now, and returns its grant.
 func (l *Line) restart(e *Entry, c Claim, now Instant) Grant {
-	e.Claim.TTL, e.Expires = c.TTL, now.Clock+c.TTL
+	e.Claim.TTL = c.TTL
+	e.Expires = now.Clock + c.TTL
+
+	// These two change in only one direction, so that a late request can't undo a Detach.
 	e.Claim.Persist = e.Claim.Persist || c.Persist
 	e.Claim.Local = e.Claim.Local && c.Local
+
 	g := l.answer(e, now)
-	if e.Claim.Units() < c.Units() {
+	if e.Claim.Units() < c.Units() { // it was downgraded, and the sender of c does not know
 		g.Units = e.Claim.Units()
 	}
 	return g
@@ -266,26 +297,33 @@ func (l *Line) restart(e *Entry, c Claim, now Instant) Grant {
 // answer returns the grant of e with the current TTL, time and notice.
 func (l *Line) answer(e *Entry, now Instant) Grant {
 	g := e.Claim.Grant
-	g.TTL, g.Now, g.Notice = e.Claim.TTL, now.Wall, l.notice(e.Claim.ID)
+	g.TTL = e.Claim.TTL
+	g.Now = now.Wall
+	g.Notice = l.notice(e.Claim.ID)
 	return g
 }
 
+// held returns the error for entry i, which has no room.
 func (l *Line) held(i int, now Instant) *HeldError {
 	h := &HeldError{Last: l.Last, Now: now.Wall, Left: -1}
-	var in *Entry // the blocking claim that expires last: until then there may be no room
+	var blocker *Entry // the holder that expires last: until then there may be no room
 	for j := range l.Entries {
 		e := &l.Entries[j]
 		if !e.Held && j <= i {
 			h.Place++
 		}
-		if j != i && e.Held && (in == nil || e.Expires > in.Expires) {
-			in = e
+		if j == i || !e.Held {
+			continue
+		}
+		if blocker == nil || e.Expires > blocker.Expires {
+			blocker = e
 		}
 	}
-	if in == nil {
-		in = &l.Entries[0] // there is no holder, so the first waiter is the blocking claim
+	if blocker == nil {
+		blocker = &l.Entries[0] // there is no holder, so the first waiter is the blocking claim
 	}
-	h.Holder = in.holder(now)
+
+	h.Holder = blocker.holder(now)
 	h.Left = h.Holder.Left
 	return h
 }
@@ -293,8 +331,9 @@ func (l *Line) held(i int, now Instant) *HeldError {
 func (e *Entry) holder(now Instant) Holder {
 	h := Holder{Claim: e.Claim, Held: e.Held, Done: e.Kept, Foreign: e.Foreign, Left: e.Expires - now.Clock, Age: now.Clock - e.Since}
 	if e.Foreign {
-		if h.Age = -1; e.Claim.TTL == 0 {
-			h.Left = -1
+		h.Age = -1 // unknown
+		if e.Claim.TTL == 0 {
+			h.Left = -1 // it never expires
 		}
 	}
 	return h
@@ -304,7 +343,8 @@ func (e *Entry) holder(now Instant) Holder {
 // earlier. The line remembers only the latest grant, and forced releases.
 func (l *Line) ended(id string) bool {
 	n := l.notice(id)
-	return l.LastID == id || n != nil && n.Force
+	forcedOut := n != nil && n.Force
+	return l.LastID == id || forcedOut
 }
 
 // lost returns the error that explains why the claim with this ID does not hold the key.
@@ -313,7 +353,9 @@ func (l *Line) lost(id string) *LostError {
 		return &LostError{Reason: Forced, Notice: n}
 	}
 	for i := range l.Entries {
-		if l.Entries[i].Held && l.Entries[i].Claim.ID != id && l.Entries[i].Claim.Exclusive() {
+		e := &l.Entries[i]
+		anotherHolder := e.Held && e.Claim.ID != id
+		if anotherHolder && e.Claim.Exclusive() {
 			return &LostError{Reason: Stolen}
 		}
 	}

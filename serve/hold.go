@@ -43,9 +43,9 @@ func (h *Handler) open(u user, text string) (handle.Handle, error) {
 	_, ours := driver.ParseID(parsed.ID)
 	why := ""
 	switch {
-	case err != nil, !ours, handle.Marked(parsed.ID, handle.TerraformMark):
-		// Reject a handle that names a Terraform lock. The server never issues one, so it could
-		// only have been forged from the lock's UUID, which is public.
+	case err != nil,
+		!ours, // it names another program's lock
+		handle.Marked(parsed.ID, handle.TerraformMark): // the server never issues one, so it was forged from the lock's public UUID
 		why = "is not valid: send the handle that you received with the lock"
 	case parsed.Backend != "" && parsed.Backend != h.traits.Name:
 		why = fmt.Sprintf("belongs to a different kind of store: %.40q, not %s", parsed.Backend, h.traits.Name)
@@ -57,25 +57,25 @@ func (h *Handler) open(u user, text string) (handle.Handle, error) {
 	return handle.Handle{}, &driver.FieldError{Field: "handle", Why: why}
 }
 
-// rest returns the remaining period of a once-per-period lock, and 0 for other locks. The handle
-// does not say how much of the period has passed by now, so rest asks the store for the claim's
-// age. If the store can't provide it, rest returns the whole period.
-func (h *Handler) rest(ctx context.Context, of handle.Handle) (time.Duration, error) {
+// periodLeft returns the remaining period of a once-per-period lock, and 0 for other locks.
+func (h *Handler) periodLeft(ctx context.Context, of handle.Handle) (time.Duration, error) {
 	if of.Every <= 0 {
 		return 0, nil
 	}
+
+	// The handle does not say how much of the period has passed by now, so ask the store.
 	holder, err := h.holder(ctx, of.Key)
 	if holder == nil || holder.ID != of.ID {
-		return of.Every, err
+		return of.Every, err // the claim's age is unknown, so assume that the whole period remains
 	}
 	return max(0, of.Every-max(0, holder.Age)), nil
 }
 
-// leased returns how long the holder may rely on g. The store keeps a once-per-period lock for its
-// whole period, but its lease is limited to ttl, so that the holder keeps renewing and notices a
-// forced release.
+// leased returns how long the holder may rely on g.
 func leased(g driver.Grant, ttl, every time.Duration) time.Duration {
 	if every > 0 {
+		// The store keeps a once-per-period lock for its whole period. Its lease is shorter, so that
+		// the holder keeps renewing and notices a forced release.
 		return min(g.TTL, ttl)
 	}
 	return g.TTL
@@ -88,16 +88,18 @@ func (h *Handler) renew(ctx context.Context, u user, in handleIn) answer {
 	if err != nil {
 		return h.storeFailed("renew", of.Key, err, "")
 	}
+
 	c := of.Claim()
 	grant, err := request(ctx, h, min(c.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
-		rest, err := h.rest(ctx, of)
+		periodLeft, err := h.periodLeft(ctx, of)
 		if err != nil {
 			return driver.Grant{}, err
 		}
 		longer := c
-		longer.TTL = max(c.TTL, rest)
+		longer.TTL = max(c.TTL, periodLeft) // a renewal must not cut a period short
 		return handle.Whole(h.backend.Renew(ctx, longer))
 	})
+
 	switch {
 	case notForced(err) && h.releases.began(c):
 		// The holder's own release reached the store before this renewal, so don't record a loss. If
@@ -117,22 +119,26 @@ func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 	if err != nil {
 		return h.storeFailed("release", of.Key, err, "")
 	}
+
 	c := of.Claim()
-	if outdated, err := h.outdated(c); outdated {
+	switch outdated, err := h.outdated(c); {
+	case outdated:
 		return h.lost("release", c, handle.Outdated(), "Nothing was released: use the newer handle")
-	} else if err != nil {
+	case err != nil:
 		return h.storeFailed("release", c.Key, err, notSent)
 	}
-	if !in.Retry {
-		if c.Keep, err = h.rest(context.WithoutCancel(ctx), of); err != nil {
+	if !in.Retry { // the run counts, so a once-per-period lock stays locked
+		if c.Keep, err = h.periodLeft(context.WithoutCancel(ctx), of); err != nil {
 			return h.storeFailed("release", c.Key, err, notSent)
 		}
 	}
+
 	values := context.Background()
 	if u.singleUse {
 		values = ctxvalue.PromiseSingleUse(values)
 	}
 	repeated, err := h.releases.do(c, func(c driver.Claim) error { return h.endWith(values, c) })
+
 	switch {
 	case repeated && notForced(err):
 		g := goneOf("release", c, err, "This server received the same release before, which probably released the lock")
@@ -154,7 +160,7 @@ const notSent = "The release was not sent, so nothing was done. Try again"
 // process has taken over the lock and downgraded it, and this handle must not release it.
 func (h *Handler) outdated(c driver.Claim) (bool, error) {
 	if c.Weight == 1 || !h.traits.Downgrade {
-		return false, nil
+		return false, nil // it can't have been downgraded
 	}
 	state, err := request(context.Background(), h, attemptTimeout, func(ctx context.Context) (driver.State, error) {
 		return h.backend.Inspect(ctxvalue.RequireCurrent(ctx), c.Key, driver.Unlimited)
@@ -165,7 +171,8 @@ func (h *Handler) outdated(c driver.Claim) (bool, error) {
 // notForced reports whether err is ErrLost for any reason other than a forced release.
 func notForced(err error) bool {
 	lost, ok := errors.AsType[*driver.LostError](err)
-	return errors.Is(err, driver.ErrLost) && (!ok || lost.Reason != driver.Forced)
+	forced := ok && lost.Reason == driver.Forced
+	return errors.Is(err, driver.ErrLost) && !forced
 }
 
 // lost returns the 410 response for a lost lock, and records the loss for the dashboard.

@@ -58,14 +58,14 @@ type Term struct {
 	fails  int32  // consecutive failed renewals
 	reason string // why it was lost
 
-	granted time.Duration // when the request that was granted was sent
-	sent    Instant       // when the last request that succeeded was sent
-	ttl     time.Duration // the TTL that the last successful request got, minus Grace
-	until   time.Duration // the deadline: the store can't expire the claim before this time
-	end     time.Duration // when the lease is declared lost: the deadline minus the safety margin
-	rtt     time.Duration // smoothed round-trip time of renewals
-	heard   time.Duration // when the last renewal was answered
-	next    time.Duration // when to renew
+	granted      time.Duration // when the request that was granted was sent
+	sent         Instant       // when the last request that succeeded was sent
+	ttl          time.Duration // the TTL that the last successful request got, minus Grace
+	deadline     time.Duration // the store can't expire the claim before this time
+	end          time.Duration // when the lease is declared lost: the deadline minus the safety margin
+	rtt          time.Duration // smoothed round-trip time of renewals
+	lastResponse time.Duration // when the last renewal was answered
+	next         time.Duration // when to renew
 }
 
 // Start returns the term of a grant with the given TTL. sent is when the request was sent, and now
@@ -94,18 +94,20 @@ func (t *Term) Next() time.Duration {
 	return min(t.next, t.End())
 }
 
-// Patience returns the timeout for a renewal sent at now. It is most of the remaining lease,
-// because a slow response still renews the lease. The rest is left for a last retry, in case a hung
-// request blocks the ones behind it.
-//
-// Near the end of the lease, the timeout may reach past the expiry. That is still useful: an
-// earlier renewal may be in flight, and extend the lease in time.
+// Patience returns the timeout for a renewal sent at now.
 func (t *Term) Patience(now Instant) time.Duration {
 	left := t.End() - now.At
 	if pace := t.pace(); pace < t.ttl {
-		left = min(left, pace-(now.At-t.sent.At)%pace)
+		left = min(left, pace-(now.At-t.sent.At)%pace) // as if the TTL were pace
 	}
-	return max(t.pace()/6, 3*t.rtt, left-left/5)
+
+	// A slow response still renews the lease, so wait for most of it. The rest is left for a last
+	// retry, in case a hung request blocks the ones behind it.
+	mostOfLease := left - left/5
+	// Near the end of the lease, this reaches past the expiry. That is still useful: an earlier
+	// renewal may be in flight, and extend the lease in time.
+	shortest := max(t.pace()/6, 3*t.rtt)
+	return max(shortest, mostOfLease)
 }
 
 // pace returns the TTL from which renewal intervals and timeouts are derived. The claim of a
@@ -129,34 +131,39 @@ func (t *Term) Try(now Instant) time.Duration {
 // the caller must release the claim. jitter shifts the next renewal, so that leases that were
 // granted together are not all renewed together.
 func (t *Term) Renewed(ttl time.Duration, sent, now Instant, jitter time.Duration) bool {
-	t.Due(now)
+	t.Due(now) // marks the lease as lost if it expired before the response arrived
 	if t.state != Live {
 		return false
 	}
+
 	// Update the smoothed round-trip time. If this renewal was sent before the previous response
 	// arrived, it may have waited behind that request, so its own round trip is only known to lie
 	// between least and most. Use the value in that range that is closest to the current estimate.
-	least, most := now.At-max(sent.At, t.heard), now.At-sent.At
-	t.rtt += (min(max(t.rtt, least), most) - t.rtt) / 4
-	t.heard = now.At
+	least := now.At - max(sent.At, t.lastResponse)
+	most := now.At - sent.At
+	sample := min(max(t.rtt, least), most)
+	t.rtt += (sample - t.rtt) / 4
+	t.lastResponse = now.At
+
 	t.extend(ttl, sent, jitter)
 	return true
 }
 
-// Failed records a renewal that was rejected, or whose outcome is unknown. The lease's expiry is
-// unchanged. Failed schedules a retry, but never postpones the next renewal: otherwise a caller
-// whose manual renewals keep failing would delay a background renewal that could succeed.
-//
-// The backoff is at most a twentieth of the TTL, because with a longer one the lease could expire
-// between two retries, although the store has recovered. Only the lease of a pawl.Once with more
-// than Config.Pace left backs off further.
+// Failed records a renewal that was rejected, or whose outcome is unknown, and schedules a retry. The
+// lease's expiry is unchanged.
 func (t *Term) Failed(now Instant) {
 	t.fails++
+
+	// With a longer backoff, the lease could expire between two retries although the store has recovered.
 	longest := t.pace() / 20
 	if t.Left(now) > t.pace() {
-		longest = t.pace() / 6
+		longest = t.pace() / 6 // only the lease of a pawl.Once has that much time left
 	}
-	t.next = min(t.next, now.At+min(longest, t.pace()/40<<min(t.fails-1, 3)))
+	backoff := min(longest, t.pace()/40<<min(t.fails-1, 3))
+
+	// Never postpone the next renewal. Otherwise a caller whose manual renewals keep failing would
+	// delay a background renewal that could succeed.
+	t.next = min(t.next, now.At+backoff)
 }
 
 // Lose marks a live lease as lost. reason is a value for driver.LostError.Reason.
@@ -177,15 +184,14 @@ func (t *Term) Release(now Instant) bool {
 }
 
 // HandOver returns the term for the next lease on the same claim. The new term keeps the current
-// deadline, but its MaxHold counts from now. HandOver reports false if less than a third of the TTL
-// is left: renewals are then failing, so the next goroutine should request its own grant.
+// deadline. HandOver reports false if the next goroutine should request its own grant instead.
 func (t *Term) HandOver(now Instant) (Term, bool) {
 	if t.Left(now) < t.ttl/3 {
-		return Term{}, false
+		return Term{}, false // renewals are failing
 	}
-	heir := *t
-	heir.granted = now.At
-	return heir, true
+	next := *t
+	next.granted = now.At // MaxHold counts from here
+	return next, true
 }
 
 // Left returns how much longer the lease is guaranteed to last, or 0 if it has ended. It returns 0
@@ -200,21 +206,21 @@ func (t *Term) Left(now Instant) time.Duration {
 // End returns when the lease is declared lost unless it is renewed: a safety margin before its
 // deadline, or when it has been held for MaxHold if that is sooner.
 func (t *Term) End() time.Duration {
-	if t.outlived(t.end) {
+	if t.exceedsMaxHold(t.end) {
 		return t.granted + t.cfg.MaxHold
 	}
 	return t.end
 }
 
-// outlived reports whether MaxHold has elapsed by the given time. It compares the elapsed time with
+// exceedsMaxHold reports whether MaxHold has elapsed by the given time. It compares the elapsed time with
 // MaxHold, because t.granted + MaxHold could overflow.
-func (t *Term) outlived(at time.Duration) bool {
+func (t *Term) exceedsMaxHold(at time.Duration) bool {
 	return t.cfg.MaxHold > 0 && at-t.granted >= t.cfg.MaxHold
 }
 
 // Deadline returns the moment before which the store does not give the key to
 // anyone else, if the assumptions about clocks hold.
-func (t *Term) Deadline() time.Duration { return t.until }
+func (t *Term) Deadline() time.Duration { return t.deadline }
 
 // Sent returns when the last request that succeeded was sent.
 func (t *Term) Sent() Instant { return t.sent }
@@ -227,20 +233,25 @@ func (t *Term) State() State { return t.state }
 func (t *Term) Reason() string { return t.reason }
 
 // extend moves the deadline to ttl after the request was sent, and schedules the next renewal.
-//
-// It never shortens the lease. That could otherwise happen if responses arrive out of order, or if
-// a slow response increases the safety margin. The next renewal is always early enough to leave a
-// third of the lease for retries, whatever the drift, the margin and RenewEvery are.
 func (t *Term) extend(ttl time.Duration, sent Instant, jitter time.Duration) {
 	ttl -= t.cfg.Grace
-	until := sent.At + ttl - Drift(t.cfg.Drift, ttl)
-	if until < t.until {
-		return
+	deadline := sent.At + ttl - Drift(t.cfg.Drift, ttl)
+	if deadline < t.deadline {
+		return // the responses arrived out of order, which must not shorten the lease
 	}
-	t.until, t.ttl, t.sent, t.fails = until, ttl, sent, 0
-	t.end = max(t.end, until-t.margin())
-	t.next = sent.At + min(t.cfg.RenewEvery+jitter, min(t.end-sent.At, t.pace())*2/3)
-	t.next = min(t.next, max(sent.At+ttl/6, t.end-t.rtt*3/2)) // on a slow store, renew early enough for the response to arrive before expiry
+
+	t.deadline = deadline
+	t.ttl = ttl
+	t.sent = sent
+	t.fails = 0
+	t.end = max(t.end, deadline-t.margin()) // a slow response increases the margin, which must not shorten the lease either
+
+	regular := sent.At + t.cfg.RenewEvery + jitter
+	// Leave a third of the lease for retries, whatever the drift, the margin and RenewEvery are.
+	leavingAThird := sent.At + min(t.end-sent.At, t.pace())*2/3
+	// On a slow store, renew early enough for the response to arrive before expiry.
+	beforeSlowResponse := max(sent.At+ttl/6, t.end-t.rtt*3/2)
+	t.next = min(regular, leavingAThird, beforeSlowResponse)
 }
 
 // Drift returns how much to deduct from ttl for clock drift. rate is the fraction by which the
@@ -249,21 +260,21 @@ func Drift(rate float64, ttl time.Duration) time.Duration {
 	return time.Duration(rate*float64(ttl)) + Epsilon
 }
 
-// margin returns how long before its deadline a lease is declared lost: a tenth of the TTL, capped
-// at one second, or two round trips if that is longer. It never exceeds half the TTL.
+// margin returns how long before its deadline a lease is declared lost.
 func (t *Term) margin() time.Duration {
-	return min(max(min(t.ttl/10, time.Second), 2*t.rtt), t.ttl/2)
+	usual := min(t.ttl/10, time.Second)
+	onSlowStore := 2 * t.rtt
+	return min(max(usual, onSlowStore), t.ttl/2)
 }
 
-// cause returns why the lease expired: it reached MaxHold, the machine was suspended past the
-// expiry, or no renewal succeeded in time.
+// cause returns why the lease expired.
 func (t *Term) cause(now Instant) string {
-	awake := now.At - (now.Slept - t.sent.Slept)
+	withoutSuspend := now.At - (now.Slept - t.sent.Slept)
 	switch {
-	case t.outlived(t.end):
+	case t.exceedsMaxHold(t.end):
 		return driver.MaxHold // without MaxHold the lease would have lasted longer
-	case awake < t.End():
-		return driver.Suspended
+	case withoutSuspend < t.End():
+		return driver.Suspended // the machine was suspended past the expiry
 	}
-	return driver.Expired
+	return driver.Expired // no renewal succeeded in time
 }

@@ -36,7 +36,7 @@ func burstMutants() []mutant {
 			suite{"internal/attempts", "TestTheFrontComesBeforeThoseThatWerePassedOver"}),
 		in("an attempt without an answer lowers the mean", queue, "if !answered {", "if false {",
 			suite{"internal/attempts", "TestOnlyAnAnswerLowersTheMean"}),
-		in("a try waits behind all waiters", "attempt.go", "attempts.Try, timeout", "attempts.First, timeout",
+		in("a try waits behind all waiters", "attempt.go", "r.Kind = attempts.Try", "r.Kind = attempts.First",
 			suite{"internal/coretest", "TestABurstOfWaitersStarvesNoOtherKind"}),
 		in("a waiter with a place needs a turn", "attempt.go", "r.Kind = attempts.Placed", "r.Kind = attempts.Begun",
 			suite{"internal/coretest", "TestABurstHoldsUpNoHolderAndNoWaiterWithAPlace"}),

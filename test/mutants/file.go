@@ -40,12 +40,12 @@ func fileMutants() []mutant {
 			"passed := certain\nfor i := range l.Entries {\ne := &l.Entries[i]"}},
 			suite{"file", "TestOnlyTheKeptShareOfAKeyAgesByTheWallClockAfterAReboot"}},
 		{"file: a night does not count after a power cut", "lock.go", []change{{
-			"Local:    l.every > 0,",
+			"Local:    isOnce,",
 			""}},
 			suite{"file", "TestADailyJobRunsOnceADayOnAMachineThatIsOffAtNight"}},
 		{"file: a detached period stays local", "handle.go", []change{{
-			"k.Persist, k.Local = true, false",
-			"k.Persist = true"}},
+			"k.Local = false",
+			""}},
 			suite{"file", "TestNoWallClockEndsADetachedPeriod"}},
 		{"file: a late renewal makes a claim local again", "driver/line.go", []change{{
 			"e.Claim.Local && c.Local",
