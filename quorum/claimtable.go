@@ -120,7 +120,11 @@ func (k *claimTable) win(id string, e *entry, h *attempt, now, keepFor time.Dura
 	default:
 		e = k.add(id, now)
 	}
-	e.hold, e.refuse, e.losses, e.until = h, nil, 0, now+keepFor
+
+	e.hold = h
+	e.refuse = nil
+	e.losses = 0
+	e.until = now + keepFor
 }
 
 // lose records that the attempt h failed. The argument refuse has the HeldError of each node on

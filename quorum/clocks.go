@@ -93,11 +93,11 @@ func (h *attempt) misjudged(ctx context.Context, l call) bool {
 	h.mu.Lock()
 	barred := h.barred
 	h.mu.Unlock()
-	if !barred || h.known == len(b.nodes) {
+	if !barred || h.clocksKnown == len(b.nodes) {
 		return false
 	}
 	_ = h.wait(ctx, time.Until(l.deadline), h.attempt.AllAnswered)
-	return b.clocks().known > h.known
+	return b.clocks().known > h.clocksKnown
 }
 
 // steps records the recent jumps of the nodes' clocks.

@@ -17,26 +17,26 @@ import (
 // An attempt is one try to acquire a claim and, if that succeeds, the resulting lock. It wraps the
 // state machine of package ballot, and sends that machine's requests to the nodes.
 type attempt struct {
-	quorum *Backend
-	nonce  string // the claim ID sent to the nodes: the caller's ID, "~", and number
-	number uint64
-	known  int // how many nodes had a clock estimate when the attempt began
+	quorum      *Backend
+	nonce       string // the claim ID sent to the nodes: the caller's ID, "~", and number
+	number      uint64
+	clocksKnown int // how many nodes had a clock estimate when the attempt began
 
-	mu       sync.Mutex // never held across I/O
-	attempt  *ballot.Attempt
-	claim    driver.Claim    // the claim as last requested; guarded by mu
-	until    time.Duration   // when the claim will have expired on every node; guarded by mu
-	valid    time.Duration   // a majority has the claim until this time, 0 if unknown; guarded by mu
-	kept     time.Duration   // until when the key must stay locked after a release with driver.Claim.Keep; guarded by mu
-	errs     []error         // the last error of each node, nil for success; guarded by mu
-	barred   bool            // a node's vote was discarded because of its clock; guarded by mu
-	notice   *driver.Notice  // guarded by mu
-	requests releaseRequests // guarded by mu
-	watches  []*watch        // guarded by mu
-	overdue  *time.Timer     // calls ballot.Attempt.Overdue at the acquire's deadline; guarded by mu
-	lastSeen uint64          // the highest token that any node reported; guarded by mu
-	nodeTime time.Time       // the node's time in the latest response; guarded by mu
-	pending  pendingNodes    // whether the release is still outstanding on no, few or many nodes, as last counted for Close; guarded by mu
+	mu            sync.Mutex // never held across I/O
+	attempt       *ballot.Attempt
+	claim         driver.Claim    // the claim as last requested; guarded by mu
+	expiredBy     time.Duration   // when the claim will have expired on every node; guarded by mu
+	majorityUntil time.Duration   // a majority has the claim until this time, 0 if unknown; guarded by mu
+	keepUntil     time.Duration   // until when the key must stay locked after a release with driver.Claim.Keep; guarded by mu
+	errs          []error         // the last error of each node, nil for success; guarded by mu
+	barred        bool            // a node's vote was discarded because of its clock; guarded by mu
+	notice        *driver.Notice  // guarded by mu
+	requests      releaseRequests // guarded by mu
+	watches       []*watch        // guarded by mu
+	overdue       *time.Timer     // calls ballot.Attempt.Overdue at the acquire's deadline; guarded by mu
+	lastSeen      uint64          // the highest token that any node reported; guarded by mu
+	nodeTime      time.Time       // the node's time in the latest response; guarded by mu
+	pending       pendingNodes    // whether the release is still outstanding on no, few or many nodes, as last counted for Close; guarded by mu
 }
 
 // A call holds the context and the deadlines for the node requests of one backend call.
@@ -83,33 +83,44 @@ func (h *attempt) exchange(l call, r ballot.Request) {
 	h.mu.Lock()
 	c := h.nodeClaim(r)
 	h.mu.Unlock()
-	deadline := l.deadline
-	if r.Op == ballot.Confirm || r.Op == ballot.Release {
-		deadline = time.Now().Add(b.timeout(c.TTL))
-		if r.Op == ballot.Confirm && !l.limit.IsZero() && l.limit.Before(deadline) {
-			deadline = l.limit
-		}
-	}
-	ctx, cancel := context.WithDeadline(l.ctx, deadline)
+
+	ctx, cancel := context.WithDeadline(l.ctx, b.deadlineOf(l, r.Op, c.TTL))
 	ans, grant, err := s.execute(ctx, r.Op, c)
 	cancel()
 
 	h.mu.Lock()
-	h.note(r, ans, grant, err)
-	next := h.step(r, ans, b.now())
-	h.wake()
+	h.recordDetails(r, ans, grant, err)
+	next := h.applyResponse(r, ans, b.now())
+	h.stateChanged()
 	h.mu.Unlock()
-	if r.Op == ballot.Release && ans.Verdict != ballot.Yes && ans.Verdict != ballot.Gone {
-		s.release(h, b.now()+releaseBackoff)
+
+	confirmed := ans.Verdict == ballot.Yes || ans.Verdict == ballot.Gone
+	if r.Op == ballot.Release && !confirmed {
+		s.release(h, b.now()+releaseBackoff) // retry it in the background
 	}
 	h.send(l, next)
 }
 
-// feed applies an event, such as a timeout, to the state machine, and sends the resulting requests.
-func (h *attempt) feed(l call, event func(*ballot.Attempt, time.Duration) []ballot.Request) {
+// deadlineOf returns the deadline of a request of the call l that is sent now.
+func (b *Backend) deadlineOf(l call, op ballot.Op, ttl time.Duration) time.Time {
+	switch op {
+	case ballot.Release: // it must be sent even if the caller has no time left
+		return time.Now().Add(b.timeout(ttl))
+	case ballot.Confirm: // this second round gets its own timeout, within the caller's deadline
+		deadline := time.Now().Add(b.timeout(ttl))
+		if !l.limit.IsZero() && l.limit.Before(deadline) {
+			return l.limit
+		}
+		return deadline
+	}
+	return l.deadline
+}
+
+// applyEvent applies an event, such as a timeout, to the state machine, and sends the resulting requests.
+func (h *attempt) applyEvent(l call, event func(*ballot.Attempt, time.Duration) []ballot.Request) {
 	h.mu.Lock()
 	next := event(h.attempt, h.quorum.now())
-	h.wake()
+	h.stateChanged()
 	h.mu.Unlock()
 	h.send(l, next)
 }
@@ -139,21 +150,28 @@ func (s *nodeState) execute(ctx context.Context, op ballot.Op, c driver.Claim) (
 		}
 		return g.Now, err
 	}
+
 	ans, err = s.ask(op, func() (time.Time, error) {
 		wall, err := retry.ChangeIfDisconnected(ctx, request)
 		if second := retry.SecondError(err); op == ballot.Acquire && errors.Is(second, driver.ErrHeld) {
-			err, resent = second, true
+			// The retry after a closed connection found the key held. That is the node's vote, but the
+			// first request may still be granted.
+			err = second
+			resent = true
 		}
 		return wall, err
 	})
 	ans.Resent = resent
-	if ans.Verdict == ballot.Yes && (op == ballot.Acquire || op == ballot.Renew) {
-		s.refresh()
+	ans.Value = g.Token
+	ans.Unsent = !sent
+
+	startsTTL := op == ballot.Acquire || op == ballot.Renew
+	if ans.Verdict == ballot.Yes && startsTTL {
+		s.refresh() // the node's settings may have changed since its last probe
 	}
 	if ans.Verdict == ballot.Refused && creates {
-		s.startReseed()
+		s.startReseed() // the node may have lost its data, and be in quarantine
 	}
-	ans.Value, ans.Unsent = g.Token, !sent
 	return ans, g, err
 }
 
@@ -184,7 +202,8 @@ func (s *nodeState) find(ctx context.Context, c driver.Claim) (driver.Grant, err
 func (h *attempt) nodeClaim(r ballot.Request) driver.Claim {
 	c := h.claim
 	c.ID = h.nonce
-	c.Queue, c.Block = false, 1
+	c.Queue = false // each node would order its queue differently
+	c.Block = 1
 	c.Grant = driver.Grant{Token: r.Value, Holder: h.nonce}
 	switch r.Op {
 	case ballot.Confirm, ballot.Renew, ballot.Rejoin:
@@ -193,32 +212,37 @@ func (h *attempt) nodeClaim(r ballot.Request) driver.Claim {
 		if c.Keep > 0 {
 			// Send only the rest of the Keep period, so that a retry does not extend it. If the
 			// period is over, the node frees the key immediately.
-			c.Keep = max(0, h.kept-h.quorum.now())
+			c.Keep = max(0, h.keepUntil-h.quorum.now())
 		}
 	}
 	return c
 }
 
-// note records a response's details: its error, token, node time and notice. mu is held.
-func (h *attempt) note(r ballot.Request, ans ballot.Answer, g driver.Grant, err error) {
+// recordDetails records a response's details: its error, token, node time and notice. mu is held.
+func (h *attempt) recordDetails(r ballot.Request, ans ballot.Answer, g driver.Grant, err error) {
 	h.errs[r.Node] = err
 	if err == nil && ans.Barred {
-		h.errs[r.Node], h.barred = errBarred, true
+		h.errs[r.Node] = errBarred
+		h.barred = true
 	}
+
+	hasGrant := r.Op == ballot.Acquire || r.Op == ballot.Renew || r.Op == ballot.Confirm
 	var held *driver.HeldError
 	switch {
 	case errors.As(err, &held):
-		h.lastSeen, h.nodeTime = max(h.lastSeen, held.Last), held.Now
-	case err == nil && (r.Op == ballot.Acquire || r.Op == ballot.Renew || r.Op == ballot.Confirm):
-		h.lastSeen, h.nodeTime = max(h.lastSeen, g.Token), g.Now
+		h.lastSeen = max(h.lastSeen, held.Last)
+		h.nodeTime = held.Now
+	case err == nil && hasGrant:
+		h.lastSeen = max(h.lastSeen, g.Token)
+		h.nodeTime = g.Now
 		if g.Notice != nil && h.requests.isNew(r.Node, *g.Notice) {
 			h.notice = g.Notice
 		}
 	}
 }
 
-// step feeds the answer to the state machine. mu is held.
-func (h *attempt) step(r ballot.Request, ans ballot.Answer, now time.Duration) []ballot.Request {
+// applyResponse feeds the response to the state machine. mu is held.
+func (h *attempt) applyResponse(r ballot.Request, ans ballot.Answer, now time.Duration) []ballot.Request {
 	switch r.Op {
 	case ballot.Acquire:
 		return h.attempt.Acquired(r.Node, ans, now)
@@ -234,9 +258,9 @@ func (h *attempt) step(r ballot.Request, ans ballot.Answer, now time.Duration) [
 	}
 }
 
-// wake is called after a state change. It signals the watches whose conditions are now true, and
+// stateChanged signals the watches whose conditions are now true, and
 // updates the count of outstanding releases that Close waits for. mu is held.
-func (h *attempt) wake() {
+func (h *attempt) stateChanged() {
 	if h.overdue != nil && !h.attempt.Waiting() {
 		h.overdue.Stop()
 		h.overdue = nil
@@ -264,15 +288,15 @@ func (h *attempt) pendingNodes() pendingNodes {
 // A watch waits for a condition on an attempt. The condition is evaluated after each state change,
 // and the channel met is signalled whenever it is true, so irrelevant responses wake nobody.
 type watch struct {
-	hold   *attempt
-	enough func() bool   // the condition; called with hold.mu held
-	met    chan struct{} // capacity 1
+	hold      *attempt
+	condition func() bool   // called with hold.mu held
+	met       chan struct{} // capacity 1
 }
 
 // watch returns a watch that is signalled whenever the given condition is true. The caller must
 // stop the watch.
-func (h *attempt) watch(enough func() bool) *watch {
-	w := &watch{h, enough, make(chan struct{}, 1)}
+func (h *attempt) watch(condition func() bool) *watch {
+	w := &watch{h, condition, make(chan struct{}, 1)}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.watches = append(h.watches, w)
@@ -282,7 +306,7 @@ func (h *attempt) watch(enough func() bool) *watch {
 
 // signalIfMet signals w.met if the condition is true. It is called with hold.mu held.
 func (w *watch) signalIfMet() {
-	if w.enough() {
+	if w.condition() {
 		select {
 		case w.met <- struct{}{}:
 		default:
@@ -299,14 +323,14 @@ func (w *watch) stop() {
 
 // wait waits up to d for the given condition to become true. The condition is evaluated with mu
 // held.
-func (h *attempt) wait(ctx context.Context, d time.Duration, enough func() bool) error {
+func (h *attempt) wait(ctx context.Context, d time.Duration, condition func() bool) error {
 	h.mu.Lock()
-	done := enough()
+	done := condition()
 	h.mu.Unlock()
 	if done {
 		return nil
 	}
-	w := h.watch(enough)
+	w := h.watch(condition)
 	defer w.stop()
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -320,9 +344,9 @@ func (h *attempt) wait(ctx context.Context, d time.Duration, enough func() bool)
 	}
 }
 
-// clear reports whether the attempt has ended, and has been released on enough nodes that another
+// releasedEnough reports whether the attempt has ended, and has been released on enough nodes that another
 // attempt can win a majority. mu is held.
-func (h *attempt) clear() bool {
+func (h *attempt) releasedEnough() bool {
 	return h.attempt.Phase() == ballot.Ended && h.attempt.Left() <= len(h.quorum.nodes)-h.quorum.majority()
 }
 

@@ -106,7 +106,7 @@ func (e *NoMajorityError) Is(target error) bool {
 // those errors would have completed one. A node that has not responded may be only slow, or may be
 // frozen. hingesOn tries both assumptions, and returns true if either fits.
 func (e *NoMajorityError) hingesOn(kinds ...error) bool {
-	sound, silent, troubled := 0, 0, 0
+	var sound, silent, troubled int
 	for _, v := range e.Votes {
 		switch {
 		case v.Said == said(ballot.Silent):

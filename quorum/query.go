@@ -57,8 +57,12 @@ func queryNodes[T any](ctx context.Context, b *Backend, op string, limit time.Du
 	for over, hurried := false, false; !over; {
 		select {
 		case a := <-answers:
-			s.values[a.node], s.ok[a.node], s.errs[a.node] = a.seen, a.err == nil, a.err
-			if verdicts[a.node] = verdict(ballot.Find, a.err); a.err == nil && s.answers() == b.majority() {
+			s.values[a.node] = a.seen
+			s.ok[a.node] = a.err == nil
+			s.errs[a.node] = a.err
+			verdicts[a.node] = verdict(ballot.Find, a.err)
+
+			if a.err == nil && s.answers() == b.majority() {
 				patience.Reset(max(b.now()-began, minPause))
 			}
 			if a.err != nil && s.failures() == len(b.nodes)-b.majority()+1 {
@@ -77,7 +81,13 @@ func queryNodes[T any](ctx context.Context, b *Backend, op string, limit time.Du
 			}
 			over = true
 		}
-		over = over || s.pending() == 0 || hurried && clear(s)
+
+		switch {
+		case over:
+		case s.pending() == 0, // all nodes have responded
+			hurried && clear(s): // the missing responses can't change the result
+			over = true
+		}
 	}
 	if s.answers() < b.majority() {
 		return nil, b.noMajority(op, "too few nodes responded", verdicts, s.errs)

@@ -88,6 +88,6 @@ func (b *Backend) resume(c driver.Claim) (*attempt, error) {
 	h := &attempt{quorum: b, number: number, claim: c, errs: make([]error, len(b.nodes))}
 	h.nonce = c.ID + "~" + parts[2]
 	h.attempt = ballot.Resume(c.Grant.Token, states, values)
-	h.until = b.now() + b.traits.MaxTTL
+	h.expiredBy = b.now() + b.traits.MaxTTL
 	return h, nil
 }

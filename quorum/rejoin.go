@@ -51,12 +51,12 @@ func (h *attempt) rejoin(l call, r ballot.Request) {
 	b := h.quorum
 	h.mu.Lock()
 	c := h.nodeClaim(r)
-	h.until = max(h.until, r.NotAfter+lateSlack+c.TTL)
+	h.expiredBy = max(h.expiredBy, r.NotAfter+lateSlack+c.TTL)
 	h.mu.Unlock()
 	ctx, cancel := context.WithDeadline(l.ctx, b.epoch.Add(r.NotAfter))
 	defer cancel()
 	ans, _, err := b.nodes[r.Node].execute(ctx, r.Op, c)
-	h.feed(l, func(a *ballot.Attempt, now time.Duration) []ballot.Request {
+	h.applyEvent(l, func(a *ballot.Attempt, now time.Duration) []ballot.Request {
 		if err == nil {
 			h.errs[r.Node] = nil // the node is up again, so clear its last error, or the next release would count the node as down
 		}

@@ -70,9 +70,9 @@ func (b *Backend) release(ctx context.Context, h *attempt, c driver.Claim) error
 	// the claim's TTL already lasts that long, or if a majority has confirmed the release.
 	//
 	// If another process acquired the claim, and this one has not renewed it, its expiry is unknown
-	// (h.valid is 0). That needs no confirmation either: such a claim is released with a Keep only by
+	// (h.majorityUntil is 0). That needs no confirmation either: such a claim is released with a Keep only by
 	// a pawl.Once, whose TTL already covers the whole period.
-	kept := func() bool { return h.valid == 0 || h.kept <= h.valid || h.attempt.Kept() }
+	kept := func() bool { return h.majorityUntil == 0 || h.keepUntil <= h.majorityUntil || h.attempt.Kept() }
 	if err := h.wait(ctx, b.timeout(h.ttl())+lateSlack, enough); err == nil {
 		took := b.now() - began
 		patience := max(took, minPause)
@@ -128,13 +128,13 @@ func (b *Backend) sendRelease(ctx context.Context, h *attempt, c driver.Claim) (
 	l := b.newCall(ctx, h.ttl())
 	began := b.now()
 	h.mu.Lock()
-	if c.Keep > 0 && h.kept == 0 {
-		h.claim.Keep, h.kept = c.Keep, began+c.Keep
-		h.until = max(h.until, h.kept)
+	if c.Keep > 0 && h.keepUntil == 0 {
+		h.claim.Keep, h.keepUntil = c.Keep, began+c.Keep
+		h.expiredBy = max(h.expiredBy, h.keepUntil)
 	}
-	expired = h.valid > 0 && began >= h.valid
+	expired = h.majorityUntil > 0 && began >= h.majorityUntil
 	round, requests := h.attempt.Release(began)
-	h.wake()
+	h.stateChanged()
 	h.mu.Unlock()
 	h.send(l, requests)
 	return round, expired
@@ -181,7 +181,7 @@ func (b *Backend) awaitFailedAttempts(ctx context.Context, e *entry, c driver.Cl
 	b.claims.mu.Unlock()
 	end := b.now() + b.timeout(c.TTL) + lateSlack
 	for _, h := range past {
-		if err := h.wait(ctx, end-b.now(), h.clear); err != nil {
+		if err := h.wait(ctx, end-b.now(), h.releasedEnough); err != nil {
 			return fmt.Errorf("release of a failed attempt: %w", err)
 		}
 	}

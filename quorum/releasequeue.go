@@ -133,9 +133,9 @@ func (s *nodeState) releaseBatch(due []*attempt) bool {
 func (s *nodeState) releaseOne(h *attempt) bool {
 	b := s.quorum
 	h.mu.Lock()
-	if b.now() > h.until {
+	if b.now() > h.expiredBy {
 		h.attempt.Expire(s.index)
-		h.wake()
+		h.stateChanged()
 		h.mu.Unlock()
 		return true
 	}
@@ -150,7 +150,7 @@ func (s *nodeState) releaseOne(h *attempt) bool {
 	h.mu.Lock()
 	h.errs[s.index] = err
 	h.attempt.Released(s.index, ans)
-	h.wake()
+	h.stateChanged()
 	h.mu.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -201,7 +201,10 @@ type releaseHeap []queuedRelease
 
 func (q releaseHeap) Len() int { return len(q) }
 func (q releaseHeap) Less(i, j int) bool {
-	return q[i].at < q[j].at || q[i].at == q[j].at && q[i].hold.number < q[j].hold.number
+	if q[i].at != q[j].at {
+		return q[i].at < q[j].at
+	}
+	return q[i].hold.number < q[j].hold.number
 }
 func (q releaseHeap) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
 func (q *releaseHeap) Push(x any)   { *q = append(*q, x.(queuedRelease)) }

@@ -70,8 +70,10 @@ func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Cla
 	began := b.now()
 	left := time.Until(l.deadline)
 	h.mu.Lock()
-	h.claim.TTL, h.claim.Persist, h.claim.Local = c.TTL, c.Persist, c.Local
-	h.until = max(h.until, began+left+lateSlack+c.TTL)
+	h.claim.TTL = c.TTL
+	h.claim.Persist = c.Persist
+	h.claim.Local = c.Local
+	h.expiredBy = max(h.expiredBy, began+left+lateSlack+c.TTL)
 	floor := uint64(0)
 	if op == "renew" {
 		floor = c.Floor
@@ -84,7 +86,7 @@ func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Cla
 	h.mu.Lock()
 	result, votes := round.Result(), append([]ballot.Verdict(nil), round.Votes()...)
 	if result == ballot.Carried {
-		h.valid = began + c.TTL
+		h.majorityUntil = began + c.TTL
 	}
 	h.mu.Unlock()
 	h.reportDecision(op, resultWords(result), votes, 1, b.now()-began)
@@ -98,9 +100,9 @@ func (b *Backend) renew(ctx context.Context, op string, h *attempt, c driver.Cla
 		b.claims.end(c.ID, ending{lost, h.number})
 		switch {
 		case !c.Persist:
-			h.feed(l, (*ballot.Attempt).Abandon) // release the minority of nodes that still has the claim
+			h.applyEvent(l, (*ballot.Attempt).Abandon) // release the minority of nodes that still has the claim
 		case lost.Reason == driver.Forced:
-			h.feed(l, (*ballot.Attempt).Forced)
+			h.applyEvent(l, (*ballot.Attempt).Forced)
 		}
 		return driver.Grant{}, lost
 	}

@@ -44,7 +44,9 @@ func (b *Backend) Wait(ctx context.Context, c driver.Claim, held *driver.HeldErr
 		s := b.nodes[i]
 		go func() {
 			n := c
-			n.ID, n.Queue, n.Block = c.ID+"~0", false, 1
+			n.ID = c.ID + "~0"
+			n.Queue = false
+			n.Block = 1
 			if s.Backend.Wait(inner, n, r) == nil {
 				ready <- struct{}{}
 			}

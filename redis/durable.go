@@ -74,19 +74,17 @@ func (d Durability) validate() error {
 	return nil
 }
 
-// patience returns the timeout of WAIT or WAITAOF for a claim with the given TTL. It leaves time
-// before the caller's deadline to roll the write back. It is never 0, which Redis treats as no
-// timeout.
-func (d Durability) patience(ctx context.Context, ttl time.Duration) time.Duration {
-	p := d.Timeout
-	if p == 0 {
-		p = min(max(ttl/10, 50*time.Millisecond), time.Second)
+// waitTimeout returns the timeout of WAIT or WAITAOF for a claim with the given TTL.
+func (d Durability) waitTimeout(ctx context.Context, ttl time.Duration) time.Duration {
+	timeout := d.Timeout
+	if timeout == 0 {
+		timeout = min(max(ttl/10, 50*time.Millisecond), time.Second)
 	}
-	p = min(p, ttl/3)
+	timeout = min(timeout, ttl/3)
 	if deadline, ok := ctx.Deadline(); ok {
-		p = min(p, time.Until(deadline)*2/3)
+		timeout = min(timeout, time.Until(deadline)*2/3) // leave time to roll the write back
 	}
-	return max(p, time.Millisecond)
+	return max(timeout, time.Millisecond) // Redis treats 0 as no timeout
 }
 
 // durably calls f, which acquires or renews c, and then waits until the write is durable. f must
@@ -98,48 +96,60 @@ func (b *backend) durably(ctx context.Context, c driver.Claim, k keys, f func(Ev
 		return driver.Grant{}, failure.Refused(err)
 	}
 	defer conn.Close()
-	if b.waitless.Load() && c.Grant.Token == 0 {
+
+	isNewGrant := c.Grant.Token == 0
+	if b.waitUnavailable.Load() && isNewGrant { // see rollBack
 		if err := b.durability.tryWait(ctx, conn); err != nil {
 			return driver.Grant{}, failure.Refused(b.durability.cannotWait(err))
 		}
-		b.waitless.Store(false)
+		b.waitUnavailable.Store(false)
 	}
+
 	g, err := f(conn)
 	if err != nil {
 		return g, err
 	}
-	short, err := b.await(ctx, conn, c.TTL)
+
+	notDurable, waitErr := b.await(ctx, conn, c.TTL)
+	alreadyHeld := c.Downgrade || c.Grant.Token == g.Token // the caller has this grant, so it must not be rolled back
 	switch {
-	case err == nil && short == nil:
+	case waitErr == nil && notDurable == nil:
 		return g, nil
-	case err != nil && failure.Code(err) == "":
-		return driver.Grant{}, fmt.Errorf("waiting for replicas: %w", err) // it is unknown whether the write is durable
-	case c.Downgrade, c.Grant.Token == g.Token: // the caller already holds this grant, so it must not be rolled back
-		if err == nil {
-			return driver.Grant{}, short
-		}
-		return driver.Grant{}, fmt.Errorf("waiting for replicas: %v", err)
+	case waitErr != nil && failure.Code(waitErr) == "": // the server did not respond, so it is unknown whether the write is durable
+		return driver.Grant{}, fmt.Errorf("waiting for replicas: %w", waitErr)
+	case !alreadyHeld:
+		return driver.Grant{}, b.rollBack(ctx, conn, k, g, notDurable, waitErr)
+	case waitErr != nil: // not wrapped, because its type could say that nothing was done
+		return driver.Grant{}, fmt.Errorf("waiting for replicas: %v", waitErr)
 	}
-	undone, undoing := b.undo(ctx, conn, k, g)
+	return driver.Grant{}, notDurable
+}
+
+// rollBack undoes g, a new grant that is not durable, and returns the error of its acquire. Either the
+// wait has timed out with notDurable, or the server has rejected it with waitErr.
+func (b *backend) rollBack(ctx context.Context, conn Conn, k keys, g driver.Grant, notDurable *DurabilityError, waitErr error) error {
+	undone, err := b.undo(ctx, conn, k, g)
+	if err != nil {
+		return fmt.Errorf("undo a grant that is not durable: %v", err)
+	}
+	if waitErr == nil {
+		notDurable.Undone = undone
+		return notDurable
+	}
+
+	err = b.durability.cannotWait(waitErr)
 	switch {
-	case undoing != nil:
-		return driver.Grant{}, fmt.Errorf("undo a grant that is not durable: %v", undoing)
-	case err == nil:
-		short.Undone = undone
-		return driver.Grant{}, short
-	}
-	switch err = b.durability.cannotWait(err); {
 	case undone:
-		err = failure.Refused(err)
+		return failure.Refused(err)
 	case driver.Final(err):
 		// The grant is still in the store, so the caller must withdraw it. It would not do that after a
 		// permanent error (see driver.Final), which means that nothing was done. Hide the error's type,
 		// so that the outcome counts as unknown. The next attempt tests WAIT before it writes anything,
 		// and returns the permanent error then.
-		b.waitless.Store(true)
-		err = fmt.Errorf("waiting for replicas: %v", err)
+		b.waitUnavailable.Store(true)
+		return fmt.Errorf("waiting for replicas: %v", err)
 	}
-	return driver.Grant{}, err
+	return err
 }
 
 // tryWait checks that WAIT or WAITAOF works, by sending it with a replica count of 0.
@@ -159,24 +169,28 @@ func (b *backend) await(ctx context.Context, conn Conn, ttl time.Duration) (*Dur
 	e := &DurabilityError{Asked: d}
 	var err error
 	if d.Disk {
-		e.Disk, e.Replicas, err = conn.WaitAOF(ctx, d.Replicas, d.patience(ctx, ttl))
+		e.Disk, e.Replicas, err = conn.WaitAOF(ctx, d.Replicas, d.waitTimeout(ctx, ttl))
 	} else {
-		e.Replicas, err = conn.Wait(ctx, d.Replicas, d.patience(ctx, ttl))
+		e.Replicas, err = conn.Wait(ctx, d.Replicas, d.waitTimeout(ctx, ttl))
 	}
-	if err != nil || e.Replicas >= d.Replicas && e.Disk == d.Disk {
+	if err != nil {
 		return nil, err
+	}
+
+	durable := e.Replicas >= d.Replicas && e.Disk == d.Disk
+	if durable {
+		return nil, nil
 	}
 	return e, nil
 }
 
 // undo rolls back a grant that has not been reported to the caller, and reports whether it is gone.
-// The grant stays if the key has been granted again since, either to another claim or to a
-// duplicate of this request. A duplicate may have reported the grant to the holder.
 func (b *backend) undo(ctx context.Context, conn Conn, k keys, g driver.Grant) (bool, error) {
 	const keep, receipt = 0, ""
 	var r *reply
 	err := b.withCounter(ctx, conn, g.Holder, k, func(k keys) (err error) {
-		args := []any{g.Holder, g.Token, keep, receipt, g.Token + uint64(g.Block) - 1}
+		lastToken := g.Token + uint64(g.Block) - 1
+		args := []any{g.Holder, g.Token, keep, receipt, lastToken}
 		if b.shortens(k) {
 			args = append(args, shortLife(ctx, g.Holder))
 		}
@@ -186,11 +200,17 @@ func (b *backend) undo(ctx context.Context, conn Conn, k keys, g driver.Grant) (
 	if err != nil {
 		return false, err
 	}
-	code := r.int()
-	if r.err == nil && code != codeDone && code != codeLost && code != codeHeld {
+
+	switch code := r.int(); {
+	case code == codeHeld:
+		// The grant stays, because the key has been granted again since, to another claim or to a
+		// duplicate of this request. A duplicate may have reported the grant to the holder.
+		return false, r.err
+	case code == codeDone, code == codeLost, r.err != nil:
+		return true, r.err
+	default:
 		return false, r.unknown(code)
 	}
-	return code != codeHeld, r.err
 }
 
 // cannotWait adds advice to err if it shows that WAIT or WAITAOF is denied or unavailable.

@@ -20,7 +20,13 @@ type position struct {
 // overtakenInSilence reports whether the waiter has missed its turn since earlier, while its session
 // received nothing. A grant moves a waiter forward, unless it passes that waiter, which is then notified.
 func (p position) overtakenInSilence(earlier position) bool {
-	return earlier.place > 0 && p.lastToken > earlier.lastToken && p.place >= earlier.place && p.messages == earlier.messages
+	wasQueued := earlier.place > 0
+	grantedSince := p.lastToken > earlier.lastToken
+	movedForward := p.place < earlier.place
+	notified := p.messages != earlier.messages
+
+	overtaken := wasQueued && grantedSince && !movedForward
+	return overtaken && !notified
 }
 
 // notePosition records where claim waits, and replaces its Pub/Sub connection if that seems to get

@@ -38,7 +38,13 @@ func (r Retention) validate() error {
 // shortens reports whether the short retention applies to the lock k. A release then shortens the
 // TTL of the Redis key that stores the lock's last token.
 func (b *backend) shortens(k keys) bool {
-	return k.counter != "" && (b.retention == RetainShort || b.retention == RetainAuto && !b.first.admit(k.lock))
+	switch {
+	case k.counter == "": // without the slot counter, only that key keeps the tokens increasing
+		return false
+	case b.retention == RetainAuto:
+		return !b.first.admit(k.lock) // the client's first keys keep the long retention
+	}
+	return b.retention == RetainShort
 }
 
 // maxFirstKeys is the number of keys whose last token RetainAuto keeps for a day.

@@ -20,22 +20,25 @@ import (
 // withCounter sends a request for the claim id, with the slot counter added to its keys. If an ACL
 // or a proxy rejects that key, the request is sent again without it, and the lock's last token is
 // kept for the full day.
-//
-// After an ACL rejection, all requests leave the counter out for a minute. After a proxy's
-// rejection, only this request does. The proxy may accept the counters of other locks, and those
-// locks may need them to keep their tokens increasing.
 func (b *backend) withCounter(ctx context.Context, on Evaluator, id string, k keys, send func(keys) error) error {
-	if at := b.hidden.Load(); ofQuorum(id) || at != nil && time.Since(*at) < checkLife {
+	switch deniedAt := b.hidden.Load(); {
+	case ofQuorum(id), // Redlock has no short retention
+		deniedAt != nil && time.Since(*deniedAt) < checkLife: // an ACL has rejected a counter in the last minute
 		return send(k)
 	}
+
 	counted := k
 	counted.counter = b.names.counter(k.lock)
 	first := send(counted)
 	if !b.refusesKeys(ctx, on, counted, first) {
 		return first
 	}
+
 	err := send(k)
-	if deniedAtOnce(first) && (err == nil || errors.Is(err, driver.ErrHeld)) {
+	worksWithoutCounter := err == nil || errors.Is(err, driver.ErrHeld)
+	// Remember only an ACL's rejection. A proxy may accept the counters of other locks, and those
+	// locks may need them to keep their tokens increasing.
+	if deniedAtOnce(first) && worksWithoutCounter {
 		b.hidden.Store(new(time.Now()))
 	}
 	return err

@@ -131,7 +131,8 @@ func isFreeChannel(name string) bool { return strings.HasPrefix(name, freeChanne
 // notification would reach c, and waiting is the number of waiters on this backend.
 func pauseFor(c driver.Claim, h *driver.HeldError, listening bool, waiting int64) time.Duration {
 	pause, sharedPause := maxPoll, time.Duration(waiting)*time.Second/maxPolls
-	if !listening || h.Holder.Foreign && h.Place <= 1 {
+	nextAfterForeign := h.Holder.Foreign && h.Place <= 1 // another program's release notifies nobody
+	if !listening || nextAfterForeign {
 		pause = min(maxPoll, max(poll, sharedPause))
 	}
 	// No notification comes if the holder or the first waiter has crashed, so poll when the blocking

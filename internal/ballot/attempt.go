@@ -5,7 +5,7 @@ import "time"
 // An Attempt is one try to acquire a key on all nodes, under a unique claim ID, its nonce. All
 // times are on a monotonic clock. It is not safe for concurrent use.
 type Attempt struct {
-	seats     []seat
+	nodes     []nodeState
 	sent      time.Duration // just before the first request was sent
 	notAfter  time.Duration // the deadline of the acquire: no node grants after it
 	ttl       time.Duration
@@ -21,17 +21,17 @@ type Attempt struct {
 	storedFloor uint64 // the highest value to which RenewAndRejoin has raised the token counters of a majority
 }
 
-// A seat is the attempt's state at one node.
-type seat struct {
-	state   State
-	value   uint64  // the token that the node granted; valid if state is or was Ours
-	vote    Verdict // the node's response to Acquire
-	confirm Verdict // the node's response to Confirm
-	asked   bool    // a Confirm was sent
-	freeing bool    // a release was sent, or is due
-	pending bool    // the first try of that release has no outcome yet
-	freed   bool    // the node had the lock, and has confirmed its release
-	renew   Request // a renewal to send once the node has granted; there is none if its Round is nil
+// A nodeState is the attempt's state at one node.
+type nodeState struct {
+	state            State
+	value            uint64  // the token that the node granted; valid if state is or was Ours
+	vote             Verdict // the node's response to Acquire
+	confirm          Verdict // the node's response to Confirm
+	confirmSent      bool    // a Confirm was sent
+	releaseDue       bool    // a release was sent, or is due
+	releaseInFlight  bool    // the first try of that release has no outcome yet
+	releaseConfirmed bool    // the node had the lock, and has confirmed its release
+	renew            Request // a renewal to send once the node has granted; there is none if its Round is nil
 
 	rejoinEnds time.Duration // after this time, none of the Rejoins sent so far can take effect; 0 if none was sent
 }
@@ -39,7 +39,7 @@ type seat struct {
 // Begin starts an attempt on n nodes, and returns it with the requests to send. sent is the current
 // time, and notAfter is the deadline after which no node may grant.
 func Begin(n int, sent, notAfter, ttl time.Duration) (*Attempt, []Request) {
-	a := &Attempt{seats: make([]seat, n), sent: sent, notAfter: notAfter, ttl: ttl}
+	a := &Attempt{nodes: make([]nodeState, n), sent: sent, notAfter: notAfter, ttl: ttl}
 	requests := make([]Request, n)
 	for i := range requests {
 		requests[i] = Request{Node: i, Op: Acquire, At: sent}
@@ -51,12 +51,12 @@ func Begin(n int, sent, notAfter, ttl time.Duration) (*Attempt, []Request) {
 // [Attempt.Seat] returned there. A node in the state Asked becomes Doubt, because this process will
 // never see its response.
 func Resume(token uint64, states []State, values []uint64) *Attempt {
-	a := &Attempt{seats: make([]seat, len(states)), phase: Elected, outcome: Won, token: token, resumed: true}
+	a := &Attempt{nodes: make([]nodeState, len(states)), phase: Elected, outcome: Won, token: token, resumed: true}
 	for i, s := range states {
 		if s == Asked {
 			s = Doubt
 		}
-		a.seats[i] = seat{state: s, value: values[i]}
+		a.nodes[i] = nodeState{state: s, value: values[i]}
 	}
 	return a
 }
@@ -72,15 +72,15 @@ func (a *Attempt) Outcome() Outcome { return a.outcome }
 func (a *Attempt) Token() uint64 { return a.token }
 
 // Seat returns the attempt's state at a node, and the token that the node granted.
-func (a *Attempt) Seat(node int) (State, uint64) { return a.seats[node].state, a.seats[node].value }
+func (a *Attempt) Seat(node int) (State, uint64) { return a.nodes[node].state, a.nodes[node].value }
 
 // Vote returns a node's verdict on the acquire.
-func (a *Attempt) Vote(node int) Verdict { return a.seats[node].vote }
+func (a *Attempt) Vote(node int) Verdict { return a.nodes[node].vote }
 
 // Settled reports whether no node has the attempt's claim, or can still grant it.
 func (a *Attempt) Settled() bool {
-	for i := range a.seats {
-		if a.seats[i].state != Never {
+	for i := range a.nodes {
+		if a.nodes[i].state != Never {
 			return false
 		}
 	}
@@ -89,8 +89,14 @@ func (a *Attempt) Settled() bool {
 
 // Owing reports whether the attempt has ended, but still needs a release on some node.
 func (a *Attempt) Owing() bool {
-	for i := range a.seats {
-		if s := &a.seats[i]; a.phase == Ended && (s.state == Asked || s.freeing && s.state != Never) {
+	if a.phase != Ended {
+		return false
+	}
+	for i := range a.nodes {
+		s := &a.nodes[i]
+		switch {
+		case s.state == Asked, // it gets its release after it has responded
+			s.releaseDue && s.state != Never: // it has not confirmed its release
 			return true
 		}
 	}
@@ -99,8 +105,8 @@ func (a *Attempt) Owing() bool {
 
 // Waiting reports whether an acquire request is still in flight to any node.
 func (a *Attempt) Waiting() bool {
-	for i := range a.seats {
-		if a.seats[i].state == Asked {
+	for i := range a.nodes {
+		if a.nodes[i].state == Asked {
 			return true
 		}
 	}
@@ -111,7 +117,7 @@ func (a *Attempt) Waiting() bool {
 // then need not wait much longer for the other nodes.
 func (a *Attempt) Answered() bool {
 	n := a.count()
-	return n.granted+n.held >= Majority(len(a.seats))
+	return n.granted+n.held >= Majority(len(a.nodes))
 }
 
 // AllAnswered reports whether the acquire has a verdict from every node.
@@ -119,52 +125,56 @@ func (a *Attempt) AllAnswered() bool { return a.count().silent == 0 }
 
 // Acquired records a node's response to the acquire, and returns the requests to send next.
 func (a *Attempt) Acquired(node int, ans Answer, now time.Duration) []Request {
-	s := &a.seats[node]
+	s := &a.nodes[node]
+	granted := ans.Verdict == Yes
+	needsRelease := granted && a.phase == Ended
 	switch {
-	case s.state == Never && (ans.Verdict != Yes || a.phase != Ended):
+	case s.state == Never && !needsRelease:
 		return nil // a late response must not revive a claim that has ended at this node
 	case s.state != Never && s.rejoinMayFollow(a.sent):
-		return nil
-	case s.state == Ours && ans.Verdict != Yes:
+		return nil // a rejoin may have changed the node since
+	case s.state == Ours && !granted:
 		return nil // a failed duplicate does not undo the earlier grant
 	}
+
 	s.vote = ans.Verdict
-	if ans.Barred && ans.Verdict == Yes {
-		s.vote = Refused
+	if granted && ans.Barred {
+		s.vote = Refused // the node has the claim, but its clock is not trusted
 	}
-	switch ans.Verdict {
-	case Yes:
-		s.state, s.value = Ours, ans.Value
-	case Unknown:
+
+	switch {
+	case granted:
+		s.state = Ours
+		s.value = ans.Value
+	case ans.Verdict == Unknown, ans.Resent: // this request, or an earlier copy, may still be granted
 		s.state = Doubt
 	default:
 		s.state = Never
-		if ans.Resent {
-			s.state = Doubt
-		}
 	}
+
 	switch {
 	case a.phase == Ended:
-		if ans.Verdict == Yes {
-			s.freeing = false // release again: the node may have granted after it executed our release
+		if granted {
+			s.releaseDue = false // release again: the node may have granted after it executed our release
 		}
 		return a.withdraw(now)
 	case s.renew.Round != nil:
-		return a.joins(node, now)
+		return a.joinRenewal(node, now)
 	}
 	return a.decide(now)
 }
 
-// joins is called when a node responds to the acquire after a renewal round has already started. If
-// the node has granted the claim, joins returns the renewal for it. Otherwise it records in the
+// joinRenewal is called when a node responds to the acquire after a renewal round has already started. If
+// the node has granted the claim, it returns the renewal for it. Otherwise it records in the
 // round that the node did not renew.
-func (a *Attempt) joins(node int, now time.Duration) []Request {
-	s := &a.seats[node]
+func (a *Attempt) joinRenewal(node int, now time.Duration) []Request {
+	s := &a.nodes[node]
 	r := s.renew
 	s.renew = Request{}
 	switch s.state {
 	case Ours:
-		r.Value, r.At = s.value, now
+		r.Value = s.value
+		r.At = now
 		return []Request{r}
 	case Never:
 		return r.Round.Renewed(node, Answer{Verdict: Gone}, now)
@@ -174,32 +184,38 @@ func (a *Attempt) joins(node int, now time.Duration) []Request {
 
 // Confirmed records a node's response to a Confirm, and returns the requests to send next.
 func (a *Attempt) Confirmed(node int, ans Answer, now time.Duration) []Request {
-	s := &a.seats[node]
-	if s.confirm == Yes || s.rejoinMayFollow(a.sent) {
+	s := &a.nodes[node]
+	switch {
+	case s.confirm == Yes, // a failed duplicate does not undo the confirmation
+		s.rejoinMayFollow(a.sent): // a rejoin may have changed the node since
 		return nil
 	}
+
 	s.confirm = ans.Verdict
 	if ans.Verdict == Gone && s.state == Ours {
 		s.state = Never
 	}
 	if ans.Barred {
-		s.confirm = Refused
+		s.confirm = Refused // the node's clock is not trusted
 	}
 	return a.decide(now)
 }
 
 // Overdue records that the deadline notAfter has passed. The attempt stops waiting for nodes that
-// have not responded. They may have granted, so they get a release when the attempt ends.
+// have not responded.
 func (a *Attempt) Overdue(now time.Duration) []Request {
 	var next []Request
-	for i := range a.seats {
-		if s := &a.seats[i]; s.state == Asked {
-			s.state, s.vote = Doubt, Unknown
-			if s.renew.Round != nil {
-				next = append(next, a.joins(i, now)...)
-			}
+	for i := range a.nodes {
+		s := &a.nodes[i]
+		if s.state != Asked {
+			continue
+		}
+		s.state, s.vote = Doubt, Unknown // it may have granted, so it gets a release when the attempt ends
+		if s.renew.Round != nil {
+			next = append(next, a.joinRenewal(i, now)...)
 		}
 	}
+
 	if a.phase == Ended {
 		return append(next, a.withdraw(now)...)
 	}
@@ -239,8 +255,8 @@ type tally struct{ granted, held, silent, failed int }
 
 func (a *Attempt) count() tally {
 	var n tally
-	for i := range a.seats {
-		switch a.seats[i].vote {
+	for i := range a.nodes {
+		switch a.nodes[i].vote {
 		case Yes:
 			n.granted++
 		case Held:
@@ -256,79 +272,102 @@ func (a *Attempt) count() tally {
 
 // decide advances to the next phase as soon as the votes so far determine the result.
 func (a *Attempt) decide(now time.Duration) []Request {
-	quorum := Majority(len(a.seats))
 	switch a.phase {
 	case Voting:
-		n := a.count()
-		if token, ok := a.agreed(quorum); ok {
-			return a.elect(token, now)
-		}
-		switch {
-		case n.granted >= quorum:
-			a.phase, a.token = Confirming, a.greatest()
-			return a.confirm(now)
-		case n.failed > len(a.seats)-quorum:
-			return a.end(Outage, now)
-		case n.granted+n.held >= quorum && (n.granted+n.silent < quorum || a.impatient):
-			return a.end(Contended, now)
-		}
+		return a.decideVotes(now)
 	case Confirming:
-		var acked, open int
-		for i := range a.seats {
-			switch s := &a.seats[i]; {
-			case s.confirm == Yes:
-				acked++
-			case s.confirm == Silent && (s.asked || s.vote == Silent):
-				open++
-			}
-		}
-		switch {
-		case acked >= quorum:
-			return a.elect(a.token, now)
-		case acked+open < quorum:
-			return a.end(Unconfirmed, now)
-		}
-		return a.confirm(now)
+		return a.decideConfirmations(now)
 	}
 	return nil
 }
 
-// agreed returns the value that a majority has granted, if there is one.
-func (a *Attempt) agreed(quorum int) (uint64, bool) {
-	for i := range a.seats {
+func (a *Attempt) decideVotes(now time.Duration) []Request {
+	quorum := Majority(len(a.nodes))
+	if token, ok := a.agreedValue(quorum); ok {
+		return a.elect(token, now) // a majority has granted the same value, so it needs no confirmation
+	}
+
+	n := a.count()
+	majorityResponded := n.granted+n.held >= quorum
+	cannotWin := n.granted+n.silent < quorum
+	switch {
+	case n.granted >= quorum: // with different values
+		a.phase = Confirming
+		a.token = a.highestValue()
+		return a.confirmRequests(now)
+	case n.failed > len(a.nodes)-quorum: // the other nodes are no majority
+		return a.end(Outage, now)
+	case majorityResponded && cannotWin:
+		return a.end(Contended, now)
+	case majorityResponded && a.impatient: // slow nodes could still complete a majority, but nobody waits for them
+		return a.end(Contended, now)
+	}
+	return nil // wait for more responses
+}
+
+func (a *Attempt) decideConfirmations(now time.Duration) []Request {
+	var confirmed, mayConfirm int
+	for i := range a.nodes {
+		s := &a.nodes[i]
+		switch {
+		case s.confirm == Yes:
+			confirmed++
+		case s.confirm != Silent: // its confirmation has failed
+		case s.confirmSent, // its response is outstanding
+			s.vote == Silent: // it may still grant the claim, and then get a Confirm
+			mayConfirm++
+		}
+	}
+
+	quorum := Majority(len(a.nodes))
+	switch {
+	case confirmed >= quorum:
+		return a.elect(a.token, now)
+	case confirmed+mayConfirm < quorum:
+		return a.end(Unconfirmed, now)
+	}
+	return a.confirmRequests(now) // for nodes that have granted meanwhile
+}
+
+// agreedValue returns the value that a majority has granted, if there is one.
+func (a *Attempt) agreedValue(quorum int) (uint64, bool) {
+	for i := range a.nodes {
 		same := 0
-		for j := range a.seats {
-			if a.seats[j].vote == Yes && a.seats[j].value == a.seats[i].value {
+		for j := range a.nodes {
+			if a.nodes[j].vote == Yes && a.nodes[j].value == a.nodes[i].value {
 				same++
 			}
 		}
-		if same >= quorum && a.seats[i].vote == Yes {
-			return a.seats[i].value, true
+		if same >= quorum && a.nodes[i].vote == Yes {
+			return a.nodes[i].value, true
 		}
 	}
 	return 0, false
 }
 
-func (a *Attempt) greatest() (token uint64) {
-	for i := range a.seats {
-		if a.seats[i].vote == Yes {
-			token = max(token, a.seats[i].value)
+func (a *Attempt) highestValue() (token uint64) {
+	for i := range a.nodes {
+		if a.nodes[i].vote == Yes {
+			token = max(token, a.nodes[i].value)
 		}
 	}
 	return token
 }
 
-// confirm returns a Confirm request for each node that has granted and has not been sent one. It
-// skips nodes that granted a value above the token, because the token must be higher than all
-// earlier grants at each node that confirms it.
-func (a *Attempt) confirm(now time.Duration) []Request {
+// confirmRequests returns a Confirm request for each node that has granted and has not been sent one.
+func (a *Attempt) confirmRequests(now time.Duration) []Request {
 	var requests []Request
-	for i := range a.seats {
-		s := &a.seats[i]
-		if s.vote == Yes && s.state == Ours && !s.asked && s.value <= a.token {
-			s.asked = true
-			requests = append(requests, Request{Node: i, Op: Confirm, Value: s.value, Floor: a.token, At: now})
+	for i := range a.nodes {
+		s := &a.nodes[i]
+		switch {
+		case s.confirmSent,
+			s.vote != Yes,     // it has not granted, or its vote does not count
+			s.state != Ours,   // it has lost the claim since
+			s.value > a.token: // the token must be higher than all earlier grants at each node that confirms it
+			continue
 		}
+		s.confirmSent = true
+		requests = append(requests, Request{Node: i, Op: Confirm, Value: s.value, Floor: a.token, At: now})
 	}
 	return requests
 }
@@ -338,7 +377,8 @@ func (a *Attempt) elect(token uint64, now time.Duration) []Request {
 	if now >= a.sent+a.ttl-Allowance(a.ttl) {
 		return a.end(TooLate, now)
 	}
-	a.phase, a.outcome, a.token = Elected, Won, token
+	a.phase, a.outcome = Elected, Won
+	a.token = token
 	return nil
 }
 
@@ -347,27 +387,30 @@ func (a *Attempt) end(o Outcome, now time.Duration) []Request {
 	return a.withdraw(now)
 }
 
-// withdraw returns a Release request for each node that may have the claim, and has not been sent
-// one. A node whose acquire is still in flight gets its release after it responds.
+// withdraw returns a Release request for each node that may have the claim, and has not been sent one.
 func (a *Attempt) withdraw(now time.Duration) []Request {
-	if a.shared && a.outcome == Lost && a.release == nil {
-		return nil
+	lostWithoutRelease := a.outcome == Lost && a.release == nil
+	if a.shared && lostWithoutRelease {
+		return nil // another process may have released the lock with a Keep: see Share
 	}
+
 	var requests []Request
-	for i := range a.seats {
-		s := &a.seats[i]
-		if s.freeing {
+	for i := range a.nodes {
+		s := &a.nodes[i]
+		if s.releaseDue {
 			continue
 		}
 		switch s.state {
 		case Ours:
 			requests = append(requests, Request{Node: i, Op: Release, Value: s.value, At: now})
 		case Doubt:
-			requests = append(requests, Request{Node: i, Op: Release, At: max(now, a.notAfter+settling, s.rejoinEnds)})
+			// Wait until neither the acquire nor a rejoin can follow the release, and undo it.
+			requests = append(requests, Request{Node: i, Op: Release, At: max(now, a.notAfter+clockError, s.rejoinEnds)})
 		default:
-			continue
+			continue // it lacks the claim, or its acquire is in flight, and it gets its release after it responds
 		}
-		s.freeing, s.pending = true, true
+		s.releaseDue = true
+		s.releaseInFlight = true
 	}
 	return requests
 }
@@ -375,8 +418,8 @@ func (a *Attempt) withdraw(now time.Duration) []Request {
 // Left returns how many nodes have, or may have, the attempt's claim.
 func (a *Attempt) Left() int {
 	left := 0
-	for i := range a.seats {
-		if a.seats[i].state != Never {
+	for i := range a.nodes {
+		if a.nodes[i].state != Never {
 			left++
 		}
 	}
@@ -384,11 +427,12 @@ func (a *Attempt) Left() int {
 }
 
 // Has reports whether a node has, or may have, the attempt's claim.
-func (a *Attempt) Has(node int) bool { return a.seats[node].state != Never }
+func (a *Attempt) Has(node int) bool { return a.nodes[node].state != Never }
 
 // Backs reports whether a node counts towards the token's majority: it granted exactly that value,
 // or has confirmed it.
 func (a *Attempt) Backs(node int) bool {
-	s := &a.seats[node]
-	return s.vote == Yes && s.value == a.token || s.confirm == Yes
+	s := &a.nodes[node]
+	grantedToken := s.vote == Yes && s.value == a.token
+	return grantedToken || s.confirm == Yes
 }

@@ -121,9 +121,9 @@ func (o Outcome) String() string {
 // whole milliseconds.
 func Allowance(ttl time.Duration) time.Duration { return ttl/100 + 2*time.Millisecond }
 
-// settling is how long after a request's deadline a node may still grant it. It is the assumed
+// clockError is how long after a request's deadline a node may still grant it. It is the assumed
 // error between the node's clock and ours.
-const settling = 10 * time.Millisecond
+const clockError = 10 * time.Millisecond
 
 // Candidate returns the token that an attempt proposes, so that nodes with different counters agree
 // on a value. The argument seen is the key's last known token, and wall is the nodes' current time.

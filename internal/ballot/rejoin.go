@@ -18,11 +18,11 @@ func (a *Attempt) AllowRejoins() { a.rejoins = true }
 func (a *Attempt) MayRejoin() bool { return a.rejoins && !a.shared && a.phase == Elected }
 
 // Incomplete reports whether the next renewal should use [Attempt.RenewAndRejoin] to gain another
-// vote. That needs rejoins to be allowed, and a node that can't vote now. Such a node may lack the
-// claim, or may have granted a token above highestVote.
+// vote. That needs rejoins to be allowed, and a node that can't vote now.
 func (a *Attempt) Incomplete() bool {
-	return a.MayRejoin() && slices.ContainsFunc(a.seats, func(s seat) bool {
-		return s.state == Never || s.state == Doubt || s.value > a.highestVote()
+	return a.MayRejoin() && slices.ContainsFunc(a.nodes, func(s nodeState) bool {
+		mayLackClaim := s.state == Never || s.state == Doubt
+		return mayLackClaim || s.value > a.highestVote()
 	})
 }
 
@@ -56,56 +56,58 @@ func (r *Round) rejoin(now time.Duration) []Request {
 		return nil
 	}
 	var requests []Request
-	for i := range a.seats {
-		s := &a.seats[i]
+	for i := range a.nodes {
+		s := &a.nodes[i]
 		value := cmp.Or(s.value, a.token) // if the node granted us a token before, restore that one, because a handle may still refer to it
-		if s.state != Never || value > r.rejoinFloor {
+		switch {
+		case s.state != Never, // the node has the claim, or may have it
+			value > r.rejoinFloor: // no majority has stored a floor that covers this token; the floor is 0 in a plain renewal
 			continue
 		}
+
 		notAfter := now + r.rejoinTimeout
-		s.state, s.rejoinEnds = Doubt, notAfter+settling
+		s.state = Doubt
+		s.rejoinEnds = notAfter + clockError
 		requests = append(requests, Request{Node: i, Op: Rejoin, Value: value, Floor: r.rejoinFloor, At: now, NotAfter: notAfter})
 	}
 	return requests
 }
 
 // Rejoined records a node's response to the rejoin req. That response never counts as a vote.
-//
-// The request may have been sent twice. After a success, the node's counter is at the floor, so it
-// rejects the duplicate, and its state is known. After a rejection, the duplicate may still
-// succeed, so the node stays in Doubt.
 func (a *Attempt) Rejoined(req Request, ans Answer, now time.Duration) []Request {
-	s := &a.seats[req.Node]
+	s := &a.nodes[req.Node]
 	switch {
 	case now > req.NotAfter: // ignore a late response: a renewal may have reported a newer state
 		return nil
 	case ans.Unsent:
 		s.state = Never
-	case ans.Verdict == Yes:
-		s.state, s.value = Ours, req.Value
-	default:
+	case ans.Verdict == Yes: // the node's counter is now at the floor, so it rejects a duplicate of the request
+		s.state = Ours
+		s.value = req.Value
+	default: // a duplicate of the request may still succeed, so the node stays in Doubt
 		return nil
 	}
+
 	// The node's state is now known, so responses to requests that were sent before this moment are
 	// outdated (see rejoinMayFollow). The extra nanosecond covers requests with this same timestamp.
 	s.rejoinEnds = now + 1
-	if !s.freeing {
+	if !s.releaseDue {
 		return nil
 	}
 	// The node's release was postponed until the rejoin's deadline, so that the rejoin could not undo
 	// it. The rejoin is now finished, so let withdraw send the release immediately.
-	s.freeing = false
+	s.releaseDue = false
 	return a.withdraw(now)
 }
 
 // rejoinMayFollow reports whether the node may execute a rejoin after a request that was sent at
 // the given time. The response to such a request may not reflect the node's current state.
-func (s *seat) rejoinMayFollow(sent time.Duration) bool { return sent < s.rejoinEnds }
+func (s *nodeState) rejoinMayFollow(sent time.Duration) bool { return sent < s.rejoinEnds }
 
 // RejoinsEnd returns the time from which none of the rejoins sent so far can take effect.
 func (a *Attempt) RejoinsEnd() (end time.Duration) {
-	for i := range a.seats {
-		end = max(end, a.seats[i].rejoinEnds)
+	for i := range a.nodes {
+		end = max(end, a.nodes[i].rejoinEnds)
 	}
 	return end
 }

@@ -38,18 +38,33 @@ func (r *Round) Result() Result {
 			silent++
 		}
 	}
+
+	mayStillBeDenied := gone+silent > minority
 	switch {
-	case gone > minority:
+	case gone > minority: // the other nodes are no majority
 		return Denied
-	case r.release && r.attempt.Left() <= minority && (gone+silent <= minority || r.impatient && yes > 0):
-		return Carried // the claim remains on too few nodes to block another client's majority
-	case r.release && silent == 0 && !r.attempt.undecided():
-		return Failed
 	case r.release:
-		return Pending
+		return r.releaseResult(yes, silent, mayStillBeDenied)
 	case yes > minority:
 		return Carried
-	case yes+silent <= minority && gone+silent <= minority:
+	case yes+silent > minority: // the outstanding responses may still carry it
+		return Pending
+	case mayStillBeDenied:
+		return Pending
+	}
+	return Failed
+}
+
+// releaseResult is the result of a release that is not Denied so far.
+func (r *Round) releaseResult(yes, silent int, mayStillBeDenied bool) Result {
+	minority := len(r.votes) - Majority(len(r.votes))
+	keyIsFree := r.attempt.Left() <= minority // the claim remains on too few nodes to block another client's majority
+	switch {
+	case keyIsFree && !mayStillBeDenied:
+		return Carried
+	case keyIsFree && r.impatient && yes > 0: // one node had the claim, so don't wait for slow ones to tell of a loss
+		return Carried
+	case silent == 0 && !r.attempt.awaitsResponse():
 		return Failed
 	}
 	return Pending
@@ -74,80 +89,93 @@ func (r *Round) Open() bool {
 func (r *Round) Votes() []Verdict { return r.votes }
 
 // Renew starts a renewal round, which raises the nodes' counters to the token, or to floor if that
-// is higher. If it is unknown whether a node has the claim (Doubt), a Find request checks that
-// first. A node whose acquire is still in flight gets the renewal after it responds. A node that
-// never granted counts as having lost the claim.
+// is higher.
 func (a *Attempt) Renew(floor uint64, now time.Duration) (*Round, []Request) {
-	r := &Round{attempt: a, votes: make([]Verdict, len(a.seats)), began: now}
+	r := &Round{attempt: a, votes: make([]Verdict, len(a.nodes)), began: now}
+	floor = max(a.token, floor)
+
 	var requests []Request
-	for i := range a.seats {
-		switch s := &a.seats[i]; {
-		case a.phase != Elected || s.state == Never:
+	for i := range a.nodes {
+		switch s := &a.nodes[i]; {
+		case a.phase != Elected, // there is no lock to renew
+			s.state == Never: // a node that never granted counts as having lost the claim
 			r.votes[i] = Gone
-		case s.state == Asked:
+		case s.state == Asked: // its acquire is in flight, so it gets the renewal after it responds
 			if s.renew.Round != nil {
-				s.renew.Round.votes[i] = Unknown
+				s.renew.Round.votes[i] = Unknown // the earlier round stops waiting for it
 			}
-			s.renew = Request{Node: i, Op: Renew, Floor: max(a.token, floor), Round: r}
-		case s.state == Doubt:
-			requests = append(requests, Request{Node: i, Op: Find, Floor: max(a.token, floor), At: now, Round: r})
+			s.renew = Request{Node: i, Op: Renew, Floor: floor, Round: r}
+		case s.state == Doubt: // first check whether it has the claim
+			requests = append(requests, Request{Node: i, Op: Find, Floor: floor, At: now, Round: r})
 		default:
-			requests = append(requests, Request{Node: i, Op: Renew, Value: s.value, Floor: max(a.token, floor), At: now, Round: r})
+			requests = append(requests, Request{Node: i, Op: Renew, Value: s.value, Floor: floor, At: now, Round: r})
 		}
 	}
 	return r, requests
 }
 
 // Renewed records a node's response to the round's renewal.
-//
-// A node that granted a value above highestVote keeps its claim, but has no vote. Our acquire may
-// have reached that node late, after another client had acquired and released the lock, so its
-// claim does not prove that we held the lock throughout. With this rule, no renewal succeeds once
-// another attempt has been elected, whatever the clocks do.
 func (r *Round) Renewed(node int, ans Answer, now time.Duration) []Request {
 	a := r.attempt
-	switch s := &a.seats[node]; {
-	case s.rejoinMayFollow(r.began):
+	switch s := &a.nodes[node]; {
+	case s.rejoinMayFollow(r.began): // a rejoin may have changed the node since
 		r.votes[node] = Unknown
 	case ans.Verdict == Gone:
 		s.state = Never // record this even if the response is very late: a node that has lost the claim gets it back only through a rejoin
 		r.votes[node] = Gone
-	case ans.Verdict == Yes && (ans.Barred || max(s.value, ans.Value) > a.highestVote()):
-		r.votes[node] = Gone
-	case ans.Verdict == Yes:
-		r.votes[node] = Yes
-	default:
+	case ans.Verdict != Yes: // the request was refused, or its outcome is unknown
 		r.votes[node] = Unknown
+	case ans.Barred: // the node's clock is not trusted
+		r.votes[node] = Gone
+	case max(s.value, ans.Value) > a.highestVote():
+		// The node keeps its claim, but has no vote. Our acquire may have reached it late, after another
+		// client had acquired and released the lock, so its claim does not prove that we held the lock
+		// throughout. With this rule, no renewal succeeds once another attempt has been elected,
+		// whatever the clocks do.
+		r.votes[node] = Gone
+	default:
+		r.votes[node] = Yes
 	}
+
 	switch result := r.Result(); {
 	case result == Carried:
-		a.resumed = false
+		a.resumed = false // a majority has verified the values that Resume was given
 		return r.rejoin(now)
-	case result == Denied && a.phase == Elected && a.resumed:
+	case result != Denied, a.phase != Elected: // the lock is not lost, or has already ended
+		return nil
+	case a.resumed:
 		// The first renewal of a resumed attempt has failed. Send no releases: the cause may be wrong
 		// values given to Resume, in which case another process may still be using the lock.
 		a.phase, a.outcome = Ended, Lost
-	case result == Denied && a.phase == Elected:
-		return a.end(Lost, now)
+		return nil
 	}
-	return nil
+	return a.end(Lost, now)
 }
 
 // Found records a node's response to a Find. If the node has the claim, it returns a renewal for
 // it.
 func (r *Round) Found(node int, ans Answer, req Request, now time.Duration) []Request {
 	a := r.attempt
-	s := &a.seats[node]
-	switch {
-	case ans.Verdict == Yes && a.phase == Ended:
-		r.votes[node] = Unknown
-		return nil // the attempt has ended and is being released, so don't renew it
-	case ans.Verdict == Yes && s.state != Never && !s.rejoinMayFollow(r.began):
-		s.state, s.value = Ours, ans.Value
-		return []Request{{Node: node, Op: Renew, Value: s.value, Floor: req.Floor, At: now, Round: r}}
-	case ans.Verdict == Gone && (a.notAfter == 0 || r.began > a.notAfter+settling): // notAfter is 0 in a resumed attempt
-		return r.Renewed(node, ans, now) // the acquire's deadline has passed, so the node can't grant it later
+	s := &a.nodes[node]
+	switch ans.Verdict {
+	case Yes:
+		switch {
+		case a.phase == Ended: // the attempt is being released, so don't renew it
+		case s.state == Never: // a later response has shown that the claim is gone
+		case s.rejoinMayFollow(r.began): // a rejoin may have changed the node since
+		default:
+			s.state = Ours
+			s.value = ans.Value
+			return []Request{{Node: node, Op: Renew, Value: s.value, Floor: req.Floor, At: now, Round: r}}
+		}
+	case Gone:
+		// Until the acquire's deadline, the node may still grant it. notAfter is 0 in a resumed attempt.
+		pastDeadline := a.notAfter == 0 || r.began > a.notAfter+clockError
+		if pastDeadline {
+			return r.Renewed(node, ans, now)
+		}
 	}
+
 	r.votes[node] = Unknown
 	return nil
 }
@@ -157,12 +185,12 @@ func (r *Round) Found(node int, ans Answer, req Request, now time.Duration) []Re
 // retries on the nodes that have not confirmed.
 func (a *Attempt) Release(now time.Duration) (*Round, []Request) {
 	if a.release == nil {
-		a.release = &Round{attempt: a, votes: make([]Verdict, len(a.seats)), release: true}
-		for i := range a.seats {
-			switch a.seats[i].state {
+		a.release = &Round{attempt: a, votes: make([]Verdict, len(a.nodes)), release: true}
+		for i := range a.nodes {
+			switch a.nodes[i].state {
 			case Never:
 				a.release.votes[i] = Gone
-			case Ours:
+			case Ours: // its response decides
 			default:
 				a.release.votes[i] = Unknown // the node is not known to have granted the claim, so its response can't prove that we still held the lock
 			}
@@ -171,20 +199,23 @@ func (a *Attempt) Release(now time.Duration) (*Round, []Request) {
 	if a.phase != Ended {
 		a.phase, a.outcome = Ended, Abandoned
 	}
-	for i := range a.seats {
-		if s := &a.seats[i]; s.state == Ours && a.release.votes[i] != Yes {
-			s.freeing, a.release.votes[i] = false, Silent
+
+	// Send the release, or send it again, to each node that has the claim and has not confirmed.
+	for i := range a.nodes {
+		if s := &a.nodes[i]; s.state == Ours && a.release.votes[i] != Yes {
+			s.releaseDue = false
+			a.release.votes[i] = Silent
 		}
 	}
 	return a.release, a.withdraw(now)
 }
 
-// undecided reports whether a response that could change the release's result is still outstanding.
-// That is the response to an acquire, or to the first release sent to a node that may have the
-// claim.
-func (a *Attempt) undecided() bool {
-	for i := range a.seats {
-		if s := &a.seats[i]; s.state == Asked || s.state != Never && s.pending {
+// awaitsResponse reports whether a response that could change the release's result is still outstanding.
+func (a *Attempt) awaitsResponse() bool {
+	for i := range a.nodes {
+		switch s := &a.nodes[i]; {
+		case s.state == Asked, // to the acquire
+			s.state != Never && s.releaseInFlight: // to the first release, at a node that may have the claim
 			return true
 		}
 	}
@@ -194,20 +225,22 @@ func (a *Attempt) undecided() bool {
 // Released records a node's response to a release. If the node did not confirm, the caller must
 // retry until it does, or until the claim has expired.
 func (a *Attempt) Released(node int, ans Answer) {
-	s := &a.seats[node]
-	s.pending = false
+	s := &a.nodes[node]
+	s.releaseInFlight = false
+
 	vote := Unknown
 	switch ans.Verdict {
 	case Yes, Gone:
 		vote = ans.Verdict
 		if s.state != Ours && vote == Yes {
-			vote = Unknown
+			vote = Unknown // the node is not known to have granted the claim, so this proves nothing
 		}
-		s.freed = s.freed || vote == Yes
-		if s.state != Asked {
+		s.releaseConfirmed = s.releaseConfirmed || vote == Yes
+		if s.state != Asked { // an acquire in flight may still be granted
 			s.state = Never
 		}
 	}
+
 	if a.release != nil && a.release.votes[node] == Silent {
 		a.release.votes[node] = vote
 	}
@@ -217,14 +250,14 @@ func (a *Attempt) Released(node int, ans Answer) {
 // hold needs that if the hold is longer than the claim's remaining TTL, because the other nodes
 // free the key when that TTL expires.
 func (a *Attempt) Kept() bool {
-	freed := 0
-	for i := range a.seats {
-		if a.seats[i].freed {
-			freed++
+	confirmed := 0
+	for i := range a.nodes {
+		if a.nodes[i].releaseConfirmed {
+			confirmed++
 		}
 	}
-	return freed >= Majority(len(a.seats))
+	return confirmed >= Majority(len(a.nodes))
 }
 
 // Expire records that any claim that the attempt had on the node has expired.
-func (a *Attempt) Expire(node int) { a.seats[node].state = Never }
+func (a *Attempt) Expire(node int) { a.nodes[node].state = Never }

@@ -30,7 +30,7 @@ func connectionMutants() []mutant {
 		in("a repeated try leaves its first attempt behind", "waiter.go", "w.endHeld()", "w.answer.held", try),
 		in("a repeated try says that nothing was done", "waiter.go", "retry.Unknown(err)", "err", try),
 		in("the second copy decides", repeat, "&repeatedError{first, second}", "second", suite{"internal/coretest", "TestARepeatedForceReleaseDoesNotDenyItsFirstCopy"}),
-		in("Redlock forgets the first copy", "quorum/hold.go", "second, true", "second, false", suite{"quorum", "TestTheFirstCopyOfAResentAcquireIsWithdrawn"}),
+		in("Redlock forgets the first copy", "quorum/hold.go", "resent = true", "resent = false", suite{"quorum", "TestTheFirstCopyOfAResentAcquireIsWithdrawn"}),
 		in("go-redis keeps its closed connections", "redis/goredis/goredis.go", "n.dropClosedFor(ctx, key, err)", "", suite{"redis/goredis", "TestIdleConnectionsWereClosed"}),
 		in("rueidis keeps its closed connections", "redis/rueidis/rueidis.go", "n.dropClosed(ctx, c, r.answer.NonRedisError())", "", suite{"redis/rueidis", "TestIdleConnectionsWereClosed"}),
 		in("pool: a cluster gets four connections", "redis/goredis/open.go", "u.Kind().Name != redisurl.Cluster", "true", poolSize),

@@ -10,8 +10,8 @@ func subscriptionMutants() []mutant {
 	return []mutant{
 		in("an overtaken waiter keeps its connection", "redis/wait.go", "b.wakeup.notePosition(c.ID, h)", "", rule),
 		in("a long hold reconnects", overtaken, "p.lastToken > earlier", "p.lastToken >= earlier", rule),
-		in("a moving queue reconnects", overtaken, " && p.place >= earlier.place", "", rule),
-		in("a working connection is replaced", overtaken, " && p.messages == earlier.messages", "", rule),
+		in("a moving queue reconnects", overtaken, "p.place < earlier.place", "false", rule),
+		in("a working connection is replaced", overtaken, "p.messages != earlier.messages", "false", rule),
 		in("each missed turn reconnects", overtaken, ">= resubscribePause", ">= 0", rule),
 		in("Node stays on a cut-off cluster node", "clients/node/src/redis/wakeups.ts", "> MAX_NODE_SILENCE", "> 1000 * MAX_NODE_SILENCE",
 			suite{"test/clients", "TestAClusterSubscriptionLeavesANodeThatIsCutOff"}),

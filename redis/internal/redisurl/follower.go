@@ -45,14 +45,19 @@ func (f *Follower) Dial(ctx context.Context, network, address string) (net.Conn,
 		v := f.askVotes(ctx) // an earlier vote won't do, because the server may be the master again
 		if next, found := v.successor(address, unknownEpoch); found {
 			address, epoch = next, v[next].epoch
-		} else if ctx.Err() == nil {
+		} else if ctx.Err() == nil { // a vote that was cut short proves nothing
 			f.replaced.Delete(address)
 		}
 	}
+
 	c, err := f.listed.Dial(ctx, network, address)
-	if err != nil || slices.Contains(f.listed.addrs, address) {
+	if err != nil {
 		return c, err
 	}
+	if isSentinel := slices.Contains(f.listed.addrs, address); isSentinel {
+		return c, nil
+	}
+
 	m := &masterConn{Conn: c, follower: f, address: address, epoch: epoch}
 	f.conns.Store(m, nil)
 	if socket, ok := c.(syscall.Conn); ok { // go-redis uses it to check an idle connection
@@ -122,18 +127,18 @@ func (n *followingNode) Eval(ctx context.Context, script string, keys []string, 
 	return v, err
 }
 
-// movedAfter starts a vote if err is NOREPLICAS, which proves that nothing was written. It reports
-// whether the client has left its master. It waits briefly for the vote, so that a process with
-// only one attempt succeeds too, but leaves a renewal most of its time.
-//
-// It also starts a vote if [Listening] wants one. It then returns false at once, because the
-// request's outcome may be unknown.
+// movedAfter starts a vote if err, the result of a request, suggests a missed failover. It reports
+// whether the client has left its master, and the request can be sent again.
 func (n *followingNode) movedAfter(ctx context.Context, err error) bool {
-	rejected := failure.Code(err) == "NOREPLICAS"
-	suspect := n.follower.Listening.noteResult(ctx, err) || rejected
-	if !suspect || !n.voting.Begin() {
+	rejected := failure.Code(err) == "NOREPLICAS" // this proves that nothing was written
+	listeningWantsVote := n.follower.Listening.noteResult(ctx, err)
+	if !rejected && !listeningWantsVote {
 		return false
 	}
+	if !n.voting.Begin() {
+		return false // a vote is running, or has just ended
+	}
+
 	left := make(chan bool, 1)
 	go func() {
 		defer n.voting.End()
@@ -143,11 +148,13 @@ func (n *followingNode) movedAfter(ctx context.Context, err error) bool {
 		workers.Sleep(n.closed, votePause)
 	}()
 	if !rejected {
-		return false
+		return false // the request's outcome may be unknown, so it must not be sent again
 	}
+
+	// Wait briefly for the vote, so that a process with only one attempt succeeds too.
 	wait := headStart
 	if end, ok := ctx.Deadline(); ok {
-		wait = min(wait, time.Until(end)/8)
+		wait = min(wait, time.Until(end)/8) // leave a renewal most of its time
 	}
 	select {
 	case moved := <-left:

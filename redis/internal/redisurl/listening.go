@@ -22,12 +22,12 @@ import (
 //
 // The zero value tracks nothing, and never asks for a vote.
 type Listening struct {
-	master    atomic.Pointer[string]    // the address of the server that the library dialled last
-	sentinels sync.Map                  // the open *listeningConn values, as keys
-	heard     atomic.Pointer[time.Time] // when a sentinel last accepted one of them, or sent data on it
-	failing   atomic.Pointer[time.Time] // when a request first failed since the master's last response, or nil
-	demoted   atomic.Pointer[time.Time] // when a request last got READONLY, or nil
-	lookup    atomic.Pointer[lookup]    // the last one, or nil
+	master       atomic.Pointer[string]    // the address of the server that the library dialled last
+	sentinels    sync.Map                  // the open *listeningConn values, as keys
+	lastHeardAt  atomic.Pointer[time.Time] // when a sentinel last accepted one of them, or sent data on it
+	failingSince atomic.Pointer[time.Time] // when a request first failed since the master's last response, or nil
+	demotedAt    atomic.Pointer[time.Time] // when a request last got READONLY, or nil
+	lookup       atomic.Pointer[lookup]    // the last one, or nil
 }
 
 // A lookup is the library's search for the master after its sentinel connections were closed.
@@ -54,10 +54,10 @@ const demotionTime = 5 * time.Second
 const minSentinelSilence = 10 * time.Second
 
 // NoteMaster records that the library is about to dial its master at address. After an error,
-// the dial must fail, so that the library asks its next sentinel: a lookup has reached a sentinel
-// that had no vote, and that may be stale.
+// the dial must fail, so that the library asks its next sentinel.
 func (l *Listening) NoteMaster(address string) error {
 	if last := l.lookup.Load(); last != nil && time.Since(last.began) < lookupTime {
+		// The lookup may have reached a sentinel that had no vote, and that is stale.
 		if address != last.oldMaster && last.votes[address].sentinels == 0 {
 			return &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("a sentinel names the master %s, but most name another", address)}
 		}
@@ -69,7 +69,7 @@ func (l *Listening) NoteMaster(address string) error {
 // NoteSentinel records a connection to a sentinel. The library must use the result instead of c.
 func (l *Listening) NoteSentinel(c net.Conn) net.Conn {
 	tracked := &listeningConn{c, l}
-	l.heard.Store(new(time.Now()))
+	l.lastHeardAt.Store(new(time.Now()))
 	l.sentinels.Store(tracked, nil)
 	return tracked
 }
@@ -77,42 +77,52 @@ func (l *Listening) NoteSentinel(c net.Conn) net.Conn {
 // noteResult records err, the result of a request, and reports whether the library may have missed a
 // failover.
 func (l *Listening) noteResult(ctx context.Context, err error) (wantsVote bool) {
-	if l.master.Load() == nil || errors.Is(ctx.Err(), context.Canceled) {
+	switch {
+	case l.master.Load() == nil, // this library is not tracked
+		errors.Is(ctx.Err(), context.Canceled): // the caller has given up, which says nothing about the master
+		return false
+	case failure.ReadOnly(err):
+		l.demotedAt.Store(new(time.Now()))
+	case err == nil, failure.Code(err) != "": // the master has responded
+		l.failingSince.Store(nil)
 		return false
 	}
-	if failure.ReadOnly(err) {
-		l.demoted.Store(new(time.Now()))
-	} else if err == nil || failure.Code(err) != "" {
-		l.failing.Store(nil)
-		return false
-	}
-	l.failing.CompareAndSwap(nil, new(time.Now()))
+
+	l.failingSince.CompareAndSwap(nil, new(time.Now()))
 	return l.inOutage()
 }
 
-// inOutage reports whether the master is demoted or unresponsive. A successful request does not
-// disprove a demotion: a replica runs any script that happens not to write, such as a try of a held key.
+// inOutage reports whether the master is demoted or unresponsive.
 func (l *Listening) inOutage() bool {
-	if at := l.demoted.Load(); at != nil && time.Since(*at) < demotionTime {
+	// A later success does not disprove a demotion: a replica runs any script that happens not to
+	// write, such as a try of a held key.
+	if at := l.demotedAt.Load(); at != nil && time.Since(*at) < demotionTime {
 		return true
 	}
-	since := l.failing.Load()
+	since := l.failingSince.Load()
 	return since != nil && time.Since(*since) >= minOutage
 }
 
 // leaveAbandoned closes the sentinel connections if v shows that the library has missed a failover.
 func (l *Listening) leaveAbandoned(v votes) {
 	master := l.master.Load()
-	if master == nil || !l.inOutage() || !v.abandoned(*master) {
+	switch {
+	case master == nil, // this library is not tracked
+		!l.inOutage(), // the master works again
+		!v.abandoned(*master):
 		return
 	}
+
 	var open []net.Conn // collected first, because the library dials again after the first Close
 	for c := range l.sentinels.Range {
 		open = append(open, c.(net.Conn))
 	}
-	if len(open) == 0 || time.Since(*l.heard.Load()) < minSentinelSilence {
+	switch {
+	case len(open) == 0,
+		time.Since(*l.lastHeardAt.Load()) < minSentinelSilence: // a lookup of the master may be in progress
 		return
 	}
+
 	l.lookup.Store(&lookup{time.Now(), *master, v})
 	for _, c := range open {
 		c.Close()
@@ -128,7 +138,7 @@ type listeningConn struct {
 func (c *listeningConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n > 0 {
-		c.listening.heard.Store(new(time.Now()))
+		c.listening.lastHeardAt.Store(new(time.Now()))
 	}
 	return n, err
 }

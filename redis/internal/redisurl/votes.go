@@ -21,48 +21,55 @@ const (
 )
 
 // successor returns the master that has replaced the one at address, which was last seen in epoch.
-//
-// A successor needs both a higher epoch and more sentinels. The epoch alone proves nothing, because
-// a sentinel that is set up again restarts at 0. Nor does the count alone, because most sentinels
-// still name the old master just after a failover.
 func (v votes) successor(address string, epoch int) (next string, found bool) {
-	own, named := v[address]
+	best, named := v[address]
 	if !named {
-		own = support{v[silent].sentinels, epoch} // each silent sentinel may still name it
+		best = support{v[silent].sentinels, epoch} // each silent sentinel may still name it
 	}
-	if own.epoch == unknownEpoch {
+	if best.epoch == unknownEpoch {
 		return "", false
 	}
+
 	for other, s := range v {
-		if other != silent && s.epoch > own.epoch && s.sentinels > own.sentinels {
-			next, own, found = other, s, true
+		switch {
+		case other == silent,
+			s.epoch <= best.epoch,         // the count alone proves nothing: just after a failover, most sentinels still name the old master
+			s.sentinels <= best.sentinels: // nor does the epoch alone: a sentinel that is set up again restarts at 0
+			continue
 		}
+		next, found = other, true
+		best = s
 	}
 	return next, found
 }
 
 // abandoned reports whether a minority of the sentinels is silent, and all others name the same
-// master, which is not at address. If none is silent, the client's own sentinel will announce the
-// failover. If they disagree, a new lookup could reach the one that is wrong.
+// master, which is not at address.
 func (v votes) abandoned(address string) bool {
 	quiet := v[silent].sentinels
+	switch {
+	case quiet == 0, // the client's own sentinel will announce the failover
+		len(v) != 2: // the others disagree, so a new lookup could reach the one that is wrong
+		return false
+	}
+
 	for master, s := range v {
 		if master != silent && master != address {
-			return quiet > 0 && len(v) == 2 && s.sentinels > quiet
+			return s.sentinels > quiet
 		}
 	}
 	return false
 }
 
-// askVotes asks all listed sentinels for their master. It waits for at most half of the time that
-// ctx has left, so that a frozen sentinel can't use up the time of a dial.
+// askVotes asks all listed sentinels for their master.
 func (f *Follower) askVotes(ctx context.Context) votes {
 	timeout := voteTimeout
 	if end, ok := ctx.Deadline(); ok {
-		timeout = min(timeout, time.Until(end)/2)
+		timeout = min(timeout, time.Until(end)/2) // a frozen sentinel must not use up the time of a dial
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	answers := make(chan vote)
 	for _, sentinel := range f.listed.addrs {
 		go func() { answers <- f.askVote(ctx, sentinel) }()
@@ -70,7 +77,8 @@ func (f *Follower) askVotes(ctx context.Context) votes {
 	v := make(votes)
 	for range f.listed.addrs {
 		a := <-answers
-		v[a.master] = support{v[a.master].sentinels + 1, max(v[a.master].epoch, a.epoch)}
+		before := v[a.master]
+		v[a.master] = support{sentinels: before.sentinels + 1, epoch: max(before.epoch, a.epoch)}
 	}
 	return v
 }
