@@ -63,7 +63,9 @@ func TestPythonTasksShareOneConnectionOnUvloopAndRedlock(t *testing.T) {
 // TestThePythonPackage runs these modules too. A mutant needs a suite that takes seconds.
 func TestOnePythonModule(t *testing.T) {
 	t.Parallel()
-	for _, module := range []string{"test_link", "test_blocked_loop", "test_dropped_loop", "test_mistakes", "test_multi", "test_nested_read"} {
+	for _, module := range []string{
+		"test_blocked_loop", "test_close", "test_dropped_loop", "test_link", "test_mistakes", "test_multi", "test_nested_read", "test_outcomes", "test_signals",
+	} {
 		t.Run(module, func(t *testing.T) {
 			t.Parallel()
 			output(t, python(t, "python", "-m", "unittest", "--failfast", module))

@@ -6,8 +6,7 @@ func pythonEndingMutants() []mutant {
 		return mutant{"python-endings: " + name, "clients/python/src/pawlock/" + file, []change{{old, new}}, s}
 	}
 	module := func(name string) suite { return suite{"test/clients", "TestOnePythonModule/" + name} }
-	wholePackage := suite{"test/clients", "TestThePythonPackage/python-newest"}
-	closing, outcomes, signals := wholePackage, wholePackage, wholePackage // test_close, test_outcomes and test_signals
+	closing, outcomes, signals := module("test_close"), module("test_outcomes"), module("test_signals")
 	multi, mistakes := module("test_multi"), module("test_mistakes")
 	const (
 		lease, server, nearMisses = "_lease.py", "_server.py", "_near_misses.py"
