@@ -95,7 +95,7 @@ func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) er
 	k.releasing = nil
 	repeated := k.releaseUnconfirmed // the caller has called Release before, without a result
 	if repeated {
-		err = afterUnknownOutcome(err)
+		err = ignoreOwnRelease(err)
 	}
 	err = c.fail("release", claim.Key, err)
 	k.releaseUnconfirmed = !confirmed
@@ -242,7 +242,7 @@ func (c *Client) release(ctx context.Context, claim driver.Claim, giveUpAt time.
 		})
 		err := r.Err
 		if mayHaveReleased {
-			err = afterUnknownOutcome(err)
+			err = ignoreOwnRelease(err) // ErrLost becomes nil, unless the store reports a forced release
 		}
 
 		switch {
@@ -262,8 +262,8 @@ func (c *Client) release(ctx context.Context, claim driver.Claim, giveUpAt time.
 	}
 }
 
-// afterUnknownOutcome interprets the error of a release that was retried after an unknown outcome.
-func afterUnknownOutcome(err error) error {
+// ignoreOwnRelease turns ErrLost into success, for a release that was retried after an unknown outcome.
+func ignoreOwnRelease(err error) error {
 	if errors.Is(err, driver.ErrLost) && asLost(err).Reason != driver.Forced {
 		return nil // the first release probably removed the claim
 	}

@@ -113,11 +113,11 @@ func (k *claim) restart(ctx context.Context, op string, send restarter) error {
 	// process has resumed the same handle, and downgraded the claim.
 	reportsUnits := err == nil && grant.Units != 0
 	if reportsUnits && grant.Units < k.Units() {
-		err = handle.Outdated()
+		err = handle.Outdated() // an ErrLost: the lease must end, and the claim is the other process's to release
 	}
 
 	switch {
-	case errors.Is(err, driver.ErrLost): // the store no longer has the claim
+	case errors.Is(err, driver.ErrLost): // the store no longer has the claim as it was granted
 		if k.term.State() == term.Live {
 			k.nothingToRelease = true
 			k.lose(asLost(err))

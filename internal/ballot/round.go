@@ -49,7 +49,7 @@ func (r *Round) Result() Result {
 		return Carried
 	case yes+silent > minority: // the outstanding responses may still carry it
 		return Pending
-	case mayStillBeDenied:
+	case mayStillBeDenied: // the holder must learn whether the lock is lost, or the renewal has only failed
 		return Pending
 	}
 	return Failed
@@ -128,10 +128,10 @@ func (r *Round) Renewed(node int, ans Answer, now time.Duration) []Request {
 	case ans.Barred: // the node's clock is not trusted
 		r.votes[node] = Gone
 	case max(s.value, ans.Value) > a.highestVote():
-		// The node keeps its claim, but has no vote. Our acquire may have reached it late, after another
-		// client had acquired and released the lock, so its claim does not prove that we held the lock
-		// throughout. With this rule, no renewal succeeds once another attempt has been elected,
-		// whatever the clocks do.
+		// The node granted us a token that a later holder could have preceded. Our acquire may have
+		// reached it late, after another client had acquired and released the lock, so its claim does not
+		// prove that we held the lock throughout. The node keeps the claim, but counts against the renewal.
+		// With this rule, no renewal succeeds once another attempt has been elected, whatever the clocks do.
 		r.votes[node] = Gone
 	default:
 		r.votes[node] = Yes

@@ -240,16 +240,18 @@ func (t *Term) extend(ttl time.Duration, sent Instant, jitter time.Duration) {
 		return // the responses arrived out of order, which must not shorten the lease
 	}
 
-	t.deadline = deadline
+	t.deadline = deadline // the store keeps the claim at least until then
 	t.ttl = ttl
 	t.sent = sent
 	t.fails = 0
-	t.end = max(t.end, deadline-t.margin()) // a slow response increases the margin, which must not shorten the lease either
+	// The lease is declared lost a margin earlier. A slow response increases that margin, which must not
+	// shorten the lease either.
+	t.end = max(t.end, deadline-t.margin())
 
 	regular := sent.At + t.cfg.RenewEvery + jitter
 	// Leave a third of the lease for retries, whatever the drift, the margin and RenewEvery are.
 	leavingAThird := sent.At + min(t.end-sent.At, t.pace())*2/3
-	// On a slow store, renew early enough for the response to arrive before expiry.
+	// On a slow store, renew early enough for the response to arrive before expiry, but not in a busy loop.
 	beforeSlowResponse := max(sent.At+ttl/6, t.end-t.rtt*3/2)
 	t.next = min(regular, leavingAThird, beforeSlowResponse)
 }
