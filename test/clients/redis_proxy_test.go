@@ -166,6 +166,13 @@ func (p *scriptProxy) drain() (calls []scriptCall) {
 	return calls
 }
 
+// recorded returns the scripts since the last call of drain.
+func (p *scriptProxy) recorded() []scriptCall {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.calls)
+}
+
 // always applies f to all later scripts. nil ends that.
 func (p *scriptProxy) always(f scriptFault) {
 	p.mu.Lock()

@@ -25,7 +25,12 @@ const hung = 2 * time.Minute
 // pawl is the path of the program.
 var pawl string
 
-func TestMain(m *testing.M) { os.Exit(run(m)) }
+func TestMain(m *testing.M) {
+	if len(os.Args) == 4 && os.Args[1] == goServiceArg {
+		os.Exit(serveInGo(os.Args[2], os.Args[3]))
+	}
+	os.Exit(run(m))
+}
 
 func run(m *testing.M) int {
 	dir, err := os.MkdirTemp("", "pawl")
