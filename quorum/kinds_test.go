@@ -10,20 +10,35 @@ import (
 	"github.com/pawlock/pawl/quorum"
 )
 
+// A NoMajorityError matches a node's error only if the nodes with that error would have completed a
+// majority. A silent node may be slow or frozen, and one of the two assumptions has to fit.
 func TestNoMajorityHasTheKindOfTheNodesThatWouldCompleteIt(t *testing.T) {
 	for _, kind := range []error{fs.ErrPermission, retry.ErrEnding, retry.ErrPassing} {
-		votes := map[rune]quorum.Vote{'y': {Said: "yes"}, '?': {Said: "silent"}, 'x': {Said: "unknown", Err: io.EOF}, 'k': {Said: "refused", Err: kind}}
-		for nodes, want := range map[string]bool{
-			"kk?": true, "kkx": true, "kyx": true, "ky?": true, "kx?": true,
-			"kxx": false, "k??": false, "kyy": false, "yxx": false,
+		granted := quorum.Vote{Said: "yes"}
+		silent := quorum.Vote{Said: "silent"}
+		failed := quorum.Vote{Said: "unknown", Err: io.EOF}
+		refused := quorum.Vote{Said: "refused", Err: kind}
+		for _, test := range []struct {
+			name  string
+			votes []quorum.Vote
+			want  bool
+		}{
+			{"two refuse and one is silent", []quorum.Vote{refused, refused, silent}, true},
+			{"two refuse and one fails", []quorum.Vote{refused, refused, failed}, true},
+			{"the refusal costs the second vote", []quorum.Vote{refused, granted, failed}, true},
+			{"silent node may be frozen", []quorum.Vote{refused, granted, silent}, true},
+			{"silent node may be slow", []quorum.Vote{refused, failed, silent}, true},
+			{"a majority fails otherwise", []quorum.Vote{refused, failed, failed}, false},
+			{"a majority is silent", []quorum.Vote{refused, silent, silent}, false},
+			{"a majority grants", []quorum.Vote{refused, granted, granted}, false},
+			{"no node refuses", []quorum.Vote{granted, failed, failed}, false},
 		} {
-			err := &quorum.NoMajorityError{Need: 2}
-			for _, node := range nodes {
-				err.Votes = append(err.Votes, votes[node])
-			}
-			if got := errors.Is(err, kind); got != want {
-				t.Errorf("%s is %q: got %v, want %v", nodes, kind, got, want)
-			}
+			t.Run(kind.Error()+"/"+test.name, func(t *testing.T) {
+				err := &quorum.NoMajorityError{Need: 2, Votes: test.votes}
+				if got := errors.Is(err, kind); got != test.want {
+					t.Errorf("errors.Is: got %v, want %v", got, test.want)
+				}
+			})
 		}
 	}
 }

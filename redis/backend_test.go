@@ -51,60 +51,65 @@ func TestOptionsAreRefusedByName(t *testing.T) {
 func TestErrorsSayWhetherSomethingWasDone(t *testing.T) {
 	dial := &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", errors.New("connection refused"))}
 	for _, test := range []struct {
+		name string
 		err  error
 		want error // nil: unknown
 	}{
-		{serverError("READONLY You can't write against a read only replica."), driver.ErrRefused},
-		{serverError("LOADING Redis is loading the dataset in memory"), driver.ErrRefused},
-		{serverError("MASTERDOWN Link with MASTER is down"), driver.ErrRefused},
-		{serverError("MOVED 1234 127.0.0.1:7001"), driver.ErrUnsupported},
-		{serverError("ASK 1234 127.0.0.1:7001"), driver.ErrRefused},
-		{serverError("TRYAGAIN Multiple keys request during rehashing of slot"), driver.ErrRefused},
-		{serverError("CLUSTERDOWN The cluster is down"), driver.ErrRefused},
-		{serverError("OOM command not allowed when used memory > 'maxmemory'."), driver.ErrRefused},
-		{serverError("NOREPLICAS Not enough good replicas to write."), driver.ErrRefused},
-		{serverError("MISCONF Errors writing to the AOF file"), driver.ErrRefused},
-		{serverError("BUSY Redis is busy running a script."), driver.ErrRefused},
-		{serverError("NOAUTH Authentication required."), driver.ErrRefused},
-		{serverError("WRONGPASS invalid username-password pair"), driver.ErrRefused},
-		{serverError("NOPERM this user has no permissions to run the 'evalsha' command"), driver.ErrRefused},
-		{serverError("NOPERM ACL failure in script: User locker has no permissions to run the 'pexpire' command"), nil},
-		{serverError("FENCEOVERFLOW the tokens of the key have run out"), driver.ErrRefused},
-		{serverError("ERR SELECT is not allowed in cluster mode"), driver.ErrUnsupported},
-		{serverError("ERR This instance has cluster support disabled"), driver.ErrUnsupported},
-		{serverError("ERR DB index is out of range"), driver.ErrUnsupported},
-		{serverError("ERR max number of clients reached"), driver.ErrRefused},
-		{serverError("ERR unknown command 'EVALSHA'"), driver.ErrUnsupported},
-		{serverError("ERR Error compiling script (new function): user_script:1: unexpected symbol near '#'"), driver.ErrUnsupported},
-		{serverError("WRONGTYPE Operation against a key holding the wrong kind of value"), driver.ErrInvalid},
-		{dial, driver.ErrRefused},
-		{serverError("ERR The user executing the script can't run this command or subcommand script: 0123"), nil},
-		{serverError("UNKILLABLE Sorry the script already executed write commands"), nil},
-		{&net.OpError{Op: "read", Err: os.ErrDeadlineExceeded}, nil},
-		{io.EOF, nil},
-		{context.DeadlineExceeded, nil},
-		{errors.New("READONLY says somebody who is not the server"), nil},
+		{"read-only replica", serverError("READONLY You can't write against a read only replica."), driver.ErrRefused},
+		{"loading", serverError("LOADING Redis is loading the dataset in memory"), driver.ErrRefused},
+		{"master down", serverError("MASTERDOWN Link with MASTER is down"), driver.ErrRefused},
+		{"slot moved", serverError("MOVED 1234 127.0.0.1:7001"), driver.ErrUnsupported},
+		{"slot migrating", serverError("ASK 1234 127.0.0.1:7001"), driver.ErrRefused},
+		{"slot rehashing", serverError("TRYAGAIN Multiple keys request during rehashing of slot"), driver.ErrRefused},
+		{"cluster down", serverError("CLUSTERDOWN The cluster is down"), driver.ErrRefused},
+		{"out of memory", serverError("OOM command not allowed when used memory > 'maxmemory'."), driver.ErrRefused},
+		{"too few replicas", serverError("NOREPLICAS Not enough good replicas to write."), driver.ErrRefused},
+		{"disk error", serverError("MISCONF Errors writing to the AOF file"), driver.ErrRefused},
+		{"busy with a script", serverError("BUSY Redis is busy running a script."), driver.ErrRefused},
+		{"no credentials", serverError("NOAUTH Authentication required."), driver.ErrRefused},
+		{"wrong password", serverError("WRONGPASS invalid username-password pair"), driver.ErrRefused},
+		{"script not permitted", serverError("NOPERM this user has no permissions to run the 'evalsha' command"), driver.ErrRefused},
+		{"command in the script not permitted", serverError("NOPERM ACL failure in script: User locker has no permissions to run the 'pexpire' command"), nil},
+		{"tokens exhausted", serverError("FENCEOVERFLOW the tokens of the key have run out"), driver.ErrRefused},
+		{"SELECT on a cluster", serverError("ERR SELECT is not allowed in cluster mode"), driver.ErrUnsupported},
+		{"no cluster", serverError("ERR This instance has cluster support disabled"), driver.ErrUnsupported},
+		{"no such database", serverError("ERR DB index is out of range"), driver.ErrUnsupported},
+		{"too many clients", serverError("ERR max number of clients reached"), driver.ErrRefused},
+		{"no scripting", serverError("ERR unknown command 'EVALSHA'"), driver.ErrUnsupported},
+		{"script does not compile", serverError("ERR Error compiling script (new function): user_script:1: unexpected symbol near '#'"), driver.ErrUnsupported},
+		{"key of another type", serverError("WRONGTYPE Operation against a key holding the wrong kind of value"), driver.ErrInvalid},
+		{"connection refused", dial, driver.ErrRefused},
+		{"command in the script denied with ERR", serverError("ERR The user executing the script can't run this command or subcommand script: 0123"), nil},
+		{"script has already written", serverError("UNKILLABLE Sorry the script already executed write commands"), nil},
+		{"read timeout", &net.OpError{Op: "read", Err: os.ErrDeadlineExceeded}, nil},
+		{"connection closed", io.EOF, nil},
+		{"deadline exceeded", context.DeadlineExceeded, nil},
+		{"error text that is not from the server", errors.New("READONLY says somebody who is not the server"), nil},
 	} {
-		b := newBackend(t, &fakeNode{evalSHA: func(context.Context, string, []string, []any) (any, error) { return nil, test.err }})
-		c := mutex()
-		_, errAcquire := b.Acquire(t.Context(), c)
-		_, errRenew := b.Renew(t.Context(), c)
-		_, errInspect := b.Inspect(t.Context(), "k", 1)
-		for i, err := range []error{errAcquire, errRenew, b.Release(t.Context(), c), b.Revoke(t.Context(), "k", c.ID, driver.Notice{}), errInspect} {
-			var sentinels []error
-			for _, s := range []error{driver.ErrRefused, driver.ErrUnsupported, driver.ErrInvalid, driver.ErrHeld, driver.ErrLost} {
-				if errors.Is(err, s) {
-					sentinels = append(sentinels, s)
+		t.Run(test.name, func(t *testing.T) {
+			b := newBackend(t, &fakeNode{evalSHA: func(context.Context, string, []string, []any) (any, error) { return nil, test.err }})
+			c := mutex()
+			_, errAcquire := b.Acquire(t.Context(), c)
+			_, errRenew := b.Renew(t.Context(), c)
+			_, errInspect := b.Inspect(t.Context(), "k", 1)
+			errRelease := b.Release(t.Context(), c)
+			errRevoke := b.Revoke(t.Context(), "k", c.ID, driver.Notice{})
+			for call, err := range map[string]error{"Acquire": errAcquire, "Renew": errRenew, "Inspect": errInspect, "Release": errRelease, "Revoke": errRevoke} {
+				var sentinels []error
+				for _, s := range []error{driver.ErrRefused, driver.ErrUnsupported, driver.ErrInvalid, driver.ErrHeld, driver.ErrLost} {
+					if errors.Is(err, s) {
+						sentinels = append(sentinels, s)
+					}
+				}
+				var want []error
+				if test.want != nil {
+					want = []error{test.want}
+				}
+				if !slices.Equal(sentinels, want) || !errors.Is(err, test.err) {
+					t.Errorf("%s: got %v, which is %v, want %v and the original", call, err, sentinels, want)
 				}
 			}
-			var want []error
-			if test.want != nil {
-				want = []error{test.want}
-			}
-			if !slices.Equal(sentinels, want) || !errors.Is(err, test.err) {
-				t.Errorf("call %d with %q: got %v, which is %v, want %v and the original", i, test.err, err, sentinels, want)
-			}
-		}
+		})
 	}
 }
 

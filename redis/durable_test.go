@@ -150,19 +150,25 @@ func TestWhatWasHeldBeforeIsNotUndone(t *testing.T) {
 
 // The caller must withdraw a grant that stays, so the error is no refusal. The next attempt says what is wrong.
 func TestAGrantThatStaysIsNotRefused(t *testing.T) {
-	for waiting, want := range map[serverError]error{
-		"NOPERM this user has no permissions to run the 'wait' command": fs.ErrPermission,
-		"ERR unknown command 'WAIT'":                                    driver.ErrUnsupported,
+	for _, test := range []struct {
+		name    string
+		waiting serverError
+		want    error
+	}{
+		{"WAIT is not permitted", "NOPERM this user has no permissions to run the 'wait' command", fs.ErrPermission},
+		{"WAIT is unknown", "ERR unknown command 'WAIT'", driver.ErrUnsupported},
 	} {
-		conn := &fakeConn{waiting: waiting}
-		b := newDurable(t, conn, redis.Durability{Replicas: 1})
-		conn.answers["release.lua"] = []any{int64(0), int64(1)}
-		if _, err := b.Acquire(t.Context(), mutex()); err == nil || driver.Final(err) || errors.Is(err, driver.ErrRefused) {
-			t.Errorf("after %q: got %v, want an error that leaves the outcome open", waiting, err)
-		}
-		if _, err := b.Acquire(t.Context(), mutex()); !errors.Is(err, want) || errors.Is(err, driver.ErrRefused) {
-			t.Errorf("after %q: got %v, want %v and no ErrRefused", waiting, err, want)
-		}
+		t.Run(test.name, func(t *testing.T) {
+			conn := &fakeConn{waiting: test.waiting}
+			b := newDurable(t, conn, redis.Durability{Replicas: 1})
+			conn.answers["release.lua"] = []any{int64(0), int64(1)}
+			if _, err := b.Acquire(t.Context(), mutex()); err == nil || driver.Final(err) || errors.Is(err, driver.ErrRefused) {
+				t.Errorf("got %v, want an error that leaves the outcome open", err)
+			}
+			if _, err := b.Acquire(t.Context(), mutex()); !errors.Is(err, test.want) || errors.Is(err, driver.ErrRefused) {
+				t.Errorf("got %v, want %v and no ErrRefused", err, test.want)
+			}
+		})
 	}
 }
 
@@ -183,38 +189,41 @@ func TestNobodyWaitsForWhatWasNotGranted(t *testing.T) {
 }
 
 func TestTheWaitLeavesTimeToUndo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		for _, test := range []struct {
-			d           redis.Durability
-			ttl, within time.Duration // 0: no deadline
-			want        string
-		}{
-			{redis.Durability{Replicas: 1}, time.Minute, 0, "WAIT 1 1s"},
-			{redis.Durability{Replicas: 1}, 2 * time.Second, 0, "WAIT 1 200ms"},
-			{redis.Durability{Replicas: 1}, 100 * time.Millisecond, 0, "WAIT 1 33.333333ms"},
-			{redis.Durability{Replicas: 1, Timeout: time.Hour}, time.Minute, 0, "WAIT 1 20s"},
-			{redis.Durability{Replicas: 1, Timeout: time.Hour}, time.Minute, 3 * time.Second, "WAIT 1 2s"},
-			{redis.Durability{Replicas: 1, Timeout: 1}, time.Minute, 0, "WAIT 1 1ms"},
-		} {
-			conn := &fakeConn{replicas: 1}
-			b := newDurable(t, conn, test.d)
-			ctx := t.Context()
-			if test.within > 0 {
-				var cancel context.CancelFunc
-				ctx, cancel = context.WithTimeout(ctx, test.within)
-				defer cancel()
-			}
-			c := mutex()
-			c.TTL, c.Grant.Token = test.ttl, 7
-			if _, err := b.Renew(ctx, c); err != nil {
-				t.Fatal(err)
-			}
-			if got := conn.asked[1]; got != test.want {
-				t.Errorf("%+v with a TTL of %v and %v left: got %q, want %q", test.d, test.ttl, test.within, got, test.want)
-			}
-			b.Close()
-		}
-	})
+	for _, test := range []struct {
+		name        string
+		d           redis.Durability
+		ttl, within time.Duration // 0: no deadline
+		want        string
+	}{
+		{"default timeout", redis.Durability{Replicas: 1}, time.Minute, 0, "WAIT 1 1s"},
+		{"a tenth of a short TTL", redis.Durability{Replicas: 1}, 2 * time.Second, 0, "WAIT 1 200ms"},
+		{"a third of a very short TTL", redis.Durability{Replicas: 1}, 100 * time.Millisecond, 0, "WAIT 1 33.333333ms"},
+		{"long timeout is cut to a third of the TTL", redis.Durability{Replicas: 1, Timeout: time.Hour}, time.Minute, 0, "WAIT 1 20s"},
+		{"long timeout is cut to fit the deadline", redis.Durability{Replicas: 1, Timeout: time.Hour}, time.Minute, 3 * time.Second, "WAIT 1 2s"},
+		{"at least a millisecond", redis.Durability{Replicas: 1, Timeout: 1}, time.Minute, 0, "WAIT 1 1ms"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				conn := &fakeConn{replicas: 1}
+				b := newDurable(t, conn, test.d)
+				ctx := t.Context()
+				if test.within > 0 {
+					var cancel context.CancelFunc
+					ctx, cancel = context.WithTimeout(ctx, test.within)
+					defer cancel()
+				}
+				c := mutex()
+				c.TTL, c.Grant.Token = test.ttl, 7
+				if _, err := b.Renew(ctx, c); err != nil {
+					t.Fatal(err)
+				}
+				if got := conn.asked[1]; got != test.want {
+					t.Errorf("got %q, want %q", got, test.want)
+				}
+				b.Close()
+			})
+		})
+	}
 }
 
 func TestDurabilitiesAreRefusedByField(t *testing.T) {
@@ -222,26 +231,33 @@ func TestDurabilitiesAreRefusedByField(t *testing.T) {
 		"Durability.Replicas": {Replicas: -1},
 		"Durability.Timeout":  {Replicas: 1, Timeout: -1},
 	} {
-		_, err := redis.New(&fakeNode{}, &redis.Options{Durability: d})
-		var f *driver.FieldError
-		if !errors.As(err, &f) || f.Field != field {
-			t.Errorf("New with %+v: got %v, want a *FieldError that names %s", d, err, field)
-		}
+		t.Run(field, func(t *testing.T) {
+			_, err := redis.New(&fakeNode{}, &redis.Options{Durability: d})
+			var f *driver.FieldError
+			if !errors.As(err, &f) || f.Field != field {
+				t.Errorf("New with %+v: got %v, want a *FieldError that names %s", d, err, field)
+			}
+		})
 	}
 }
 
 func TestAConnectionThatCanNotBeHadRefuses(t *testing.T) {
-	for _, test := range []struct{ err, want error }{
-		{io.EOF, driver.ErrRefused},
-		{fmt.Errorf("%w: no such thing", driver.ErrUnsupported), driver.ErrUnsupported},
+	for _, test := range []struct {
+		name      string
+		err, want error
+	}{
+		{"connection closed", io.EOF, driver.ErrRefused},
+		{"unsupported", fmt.Errorf("%w: no such thing", driver.ErrUnsupported), driver.ErrUnsupported},
 	} {
-		b, err := redis.New(&fakeNode{pin: func() (redis.Conn, error) { return nil, test.err }}, &redis.Options{Durability: redis.Durability{Replicas: 1}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer b.Close()
-		if _, err := b.Acquire(t.Context(), mutex()); !errors.Is(err, test.want) {
-			t.Errorf("Acquire: got %v, want %v", err, test.want)
-		}
+		t.Run(test.name, func(t *testing.T) {
+			b, err := redis.New(&fakeNode{pin: func() (redis.Conn, error) { return nil, test.err }}, &redis.Options{Durability: redis.Durability{Replicas: 1}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer b.Close()
+			if _, err := b.Acquire(t.Context(), mutex()); !errors.Is(err, test.want) {
+				t.Errorf("Acquire: got %v, want %v", err, test.want)
+			}
+		})
 	}
 }

@@ -10,34 +10,42 @@ import (
 )
 
 func TestNames(t *testing.T) {
-	for _, test := range []struct{ prefix, key, lock, line string }{
-		{"lock:", "invoice/42", "lock:invoice/42", "pawl.line:{lock:invoice/42}"},
-		{"lock:", "{job}:a", "lock:{job}:a", "pawl.line:lock:{job}:a"},
-		{"lock:", "a{job}b}c%", "lock:a{job}b%7Dc%25", "pawl.line:lock:a{job}b%7Dc%25"},
-		{"lock:", "{}{job}", "lock:{%7D{job%7D", "pawl.line:{lock:{%7D{job%7D}"},
-		{"lock:", "a}b{c}", "lock:a%7Db{c}", "pawl.line:lock:a%7Db{c}"},
-		{"lock:", "100%", "lock:100%25", "pawl.line:{lock:100%25}"},
-		{"lock:", "%7D", "lock:%257D", "pawl.line:{lock:%257D}"},
-		{"lock:", "a{b", "lock:a{b", "pawl.line:{lock:a{b}"},
-		{"{app}:", "x{y}", "{app}:x{y%7D", "pawl.line:{app}:x{y%7D"},
+	for _, test := range []struct {
+		name, prefix, key, lock, line string
+	}{
+		{"plain key", "lock:", "invoice/42", "lock:invoice/42", "pawl.line:{lock:invoice/42}"},
+		{"hash tag", "lock:", "{job}:a", "lock:{job}:a", "pawl.line:lock:{job}:a"},
+		{"special characters after a hash tag", "lock:", "a{job}b}c%", "lock:a{job}b%7Dc%25", "pawl.line:lock:a{job}b%7Dc%25"},
+		{"empty hash tag", "lock:", "{}{job}", "lock:{%7D{job%7D", "pawl.line:{lock:{%7D{job%7D}"},
+		{"closing brace before a hash tag", "lock:", "a}b{c}", "lock:a%7Db{c}", "pawl.line:lock:a%7Db{c}"},
+		{"percent sign", "lock:", "100%", "lock:100%25", "pawl.line:{lock:100%25}"},
+		{"key looks escaped", "lock:", "%7D", "lock:%257D", "pawl.line:{lock:%257D}"},
+		{"unclosed brace", "lock:", "a{b", "lock:a{b", "pawl.line:{lock:a{b}"},
+		{"hash tag in the prefix", "{app}:", "x{y}", "{app}:x{y%7D", "pawl.line:{app}:x{y%7D"},
 	} {
-		names := redis.Names(test.prefix, test.key)
-		if names[0] != test.lock || names[1] != test.line {
-			t.Errorf("Names(%q, %q): got %q and %q, want %q and %q", test.prefix, test.key, names[0], names[1], test.lock, test.line)
-		}
+		t.Run(test.name, func(t *testing.T) {
+			names := redis.Names(test.prefix, test.key)
+			if names[0] != test.lock || names[1] != test.line {
+				t.Errorf("Names(%q, %q): got %q and %q, want %q and %q", test.prefix, test.key, names[0], names[1], test.lock, test.line)
+			}
+		})
 	}
 }
 
 func TestPatternIsLiteralUpToWhatMayBeEscaped(t *testing.T) {
-	for _, test := range []struct{ prefix, key, want string }{
-		{"lock:", "", `lock:*`},
-		{"lock:", `a*b?[c]\d`, `lock:a\*b\?\[c\]\\d*`},
-		{"lock:", "a{b}", `lock:a*`},
-		{"l*ck:", "100%", `l\*ck:100*`},
+	for _, test := range []struct {
+		name, prefix, key, want string
+	}{
+		{"all keys", "lock:", "", `lock:*`},
+		{"glob characters", "lock:", `a*b?[c]\d`, `lock:a\*b\?\[c\]\\d*`},
+		{"brace", "lock:", "a{b}", `lock:a*`},
+		{"glob in the prefix and percent sign in the key", "l*ck:", "100%", `l\*ck:100*`},
 	} {
-		if got := redis.Pattern(test.prefix, test.key); got != test.want {
-			t.Errorf("Pattern(%q, %q): got %q, want %q", test.prefix, test.key, got, test.want)
-		}
+		t.Run(test.name, func(t *testing.T) {
+			if got := redis.Pattern(test.prefix, test.key); got != test.want {
+				t.Errorf("Pattern(%q, %q): got %q, want %q", test.prefix, test.key, got, test.want)
+			}
+		})
 	}
 }
 
@@ -130,9 +138,18 @@ func TestEachSlotHasOneCounter(t *testing.T) {
 }
 
 func TestSlotIsThatOfRedisCluster(t *testing.T) {
-	for name, want := range map[string]uint16{"123456789": 0x31c3 % 16384, "lock:{job}:a": 2906, "lock:{job}:b": 2906} {
-		if got := slot(name); got != want {
-			t.Errorf("slot(%q): got %d, want %d", name, got, want)
-		}
+	for _, test := range []struct {
+		name, key string
+		want      uint16
+	}{
+		{"check value of CRC16", "123456789", 0x31c3 % 16384},
+		{"hash tag", "lock:{job}:a", 2906},
+		{"another key with that hash tag", "lock:{job}:b", 2906},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			if got := slot(test.key); got != test.want {
+				t.Errorf("slot(%q): got %d, want %d", test.key, got, test.want)
+			}
+		})
 	}
 }

@@ -20,24 +20,26 @@ func TestOnlyAWaiterThatIsOvertakenInSilenceSubscribesAgain(t *testing.T) {
 		"the same place again":      {0, 1, false, 6},
 		"a place further back":      {1, 1, false, 6},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			s := newStage(t, 0)
-			c := waiter(s.ids)
-			_, sub := s.listening(t, c)
-			place, last := 100, uint64(7)
-			for began := time.Now(); time.Since(began) < time.Minute && len(s.subs) < cap(s.subs)-1; {
-				if test.messages {
-					sub.say("go", s.ids.Next())
-					synctest.Wait()
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newStage(t, 0)
+				c := waiter(s.ids)
+				_, sub := s.listening(t, c)
+				place, last := 100, uint64(7)
+				for began := time.Now(); time.Since(began) < time.Minute && len(s.subs) < cap(s.subs)-1; {
+					if test.messages {
+						sub.say("go", s.ids.Next())
+						synctest.Wait()
+					}
+					place, last = place+test.moves, last+test.grants
+					h := s.acquire(t, c)
+					h.Place, h.Last = place, last
+					s.wait(t, c, h)
 				}
-				place, last = place+test.moves, last+test.grants
-				h := s.acquire(t, c)
-				h.Place, h.Last = place, last
-				s.wait(t, c, h)
-			}
-			if got := len(s.subs); got != test.want {
-				t.Errorf("%s: got %d new connections, want %d", name, got, test.want)
-			}
+				if got := len(s.subs); got != test.want {
+					t.Errorf("got %d new connections, want %d", got, test.want)
+				}
+			})
 		})
 	}
 }

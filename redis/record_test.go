@@ -13,6 +13,7 @@ const someID = "host:1/0123456789abcdef0123456789abcdef.7"
 func TestHolderIsForeignUnlessItIsAPair(t *testing.T) {
 	now := time.UnixMicro(1_800_000_000_000_000)
 	for _, test := range []struct {
+		name    string
 		value   string
 		foreign bool
 		id      string
@@ -20,25 +21,27 @@ func TestHolderIsForeignUnlessItIsAPair(t *testing.T) {
 		token   uint64
 		age     time.Duration
 	}{
-		{someID + ":1799999999000000", false, someID, "host:1", 1799999999000000, time.Second},
-		{someID + ":1799999999000000:kept", false, someID, "host:1", 1799999999000000, time.Second},
-		{someID + ":7", false, someID, "host:1", 7, -1},
-		{someID + "~2:7", false, someID + "~2", "host:1", 7, -1},
-		{someID + ":1800000000500000", false, someID, "host:1", 1800000000500000, 0},
-		{someID, true, someID, "", 0, -1},
-		{someID + ":", true, someID + ":", "", 0, -1},
-		{someID + ":-7", true, someID + ":-7", "", 0, -1},
-		{someID + ":9007199254740992", true, someID + ":9007199254740992", "", 0, -1},
-		{"me", true, "me", "", 0, -1},
-		{"me:7", true, "me:7", "", 0, -1},
-		{"6f0c2f3e-9a40-4a3b-8f5e-1f6bb6a3a0a1", true, "6f0c2f3e-9a40-4a3b-8f5e-1f6bb6a3a0a1", "", 0, -1},
-		{":kept", true, ":kept", "", 0, -1},
-		{"\x00\xff", true, "\x00\xff", "", 0, -1},
+		{"ID and token", someID + ":1799999999000000", false, someID, "host:1", 1799999999000000, time.Second},
+		{"kept after its release", someID + ":1799999999000000:kept", false, someID, "host:1", 1799999999000000, time.Second},
+		{"token is no timestamp", someID + ":7", false, someID, "host:1", 7, -1},
+		{"ID of a quorum attempt", someID + "~2:7", false, someID + "~2", "host:1", 7, -1},
+		{"token from the future", someID + ":1800000000500000", false, someID, "host:1", 1800000000500000, 0},
+		{"no token", someID, true, someID, "", 0, -1},
+		{"empty token", someID + ":", true, someID + ":", "", 0, -1},
+		{"negative token", someID + ":-7", true, someID + ":-7", "", 0, -1},
+		{"token too large", someID + ":9007199254740992", true, someID + ":9007199254740992", "", 0, -1},
+		{"foreign value", "me", true, "me", "", 0, -1},
+		{"foreign value with a number", "me:7", true, "me:7", "", 0, -1},
+		{"UUID", "6f0c2f3e-9a40-4a3b-8f5e-1f6bb6a3a0a1", true, "6f0c2f3e-9a40-4a3b-8f5e-1f6bb6a3a0a1", "", 0, -1},
+		{"only the suffix", ":kept", true, ":kept", "", 0, -1},
+		{"binary value", "\x00\xff", true, "\x00\xff", "", 0, -1},
 	} {
-		h := redis.ReadHolder(test.value, "", now)
-		if h.Foreign != test.foreign || h.ID != test.id || h.Label != test.label || h.Grant.Token != test.token || h.Age != test.age || !h.Held || !h.Exclusive() {
-			t.Errorf("holder %q: got %+v, want %+v", test.value, h, test)
-		}
+		t.Run(test.name, func(t *testing.T) {
+			h := redis.ReadHolder(test.value, "", now)
+			if h.Foreign != test.foreign || h.ID != test.id || h.Label != test.label || h.Grant.Token != test.token || h.Age != test.age || !h.Held || !h.Exclusive() {
+				t.Errorf("holder %q: got %+v, want %+v", test.value, h, test)
+			}
+		})
 	}
 }
 
@@ -75,19 +78,24 @@ func FuzzHolder(f *testing.F) {
 
 func TestTTLIsWhatTheFenceTells(t *testing.T) {
 	const day = 24 * time.Hour
-	for _, test := range []struct{ left, fenceLeft, want time.Duration }{
-		{10 * time.Second, day, 10 * time.Second},
-		{4 * time.Second, day - 6*time.Second, 10 * time.Second},
-		{time.Hour, 50 * time.Hour, 49 * time.Hour / 9},
-		{5 * time.Hour, 50 * time.Hour, 5 * time.Hour},
-		{4 * time.Hour, 49 * time.Hour, 5 * time.Hour},
-		{-1, day, 0},                  // never ends
-		{time.Second, -2, 0},          // no fence
-		{time.Hour, 2 * time.Hour, 0}, // no TTL gives that
+	for _, test := range []struct {
+		name                  string
+		left, fenceLeft, want time.Duration
+	}{
+		{"just renewed", 10 * time.Second, day, 10 * time.Second},
+		{"partly elapsed", 4 * time.Second, day - 6*time.Second, 10 * time.Second},
+		{"TTL is a ninth of the difference", time.Hour, 50 * time.Hour, 49 * time.Hour / 9},
+		{"long TTL just renewed", 5 * time.Hour, 50 * time.Hour, 5 * time.Hour},
+		{"long TTL partly elapsed", 4 * time.Hour, 49 * time.Hour, 5 * time.Hour},
+		{"lock never expires", -1, day, 0},
+		{"no fence", time.Second, -2, 0},
+		{"no TTL fits", time.Hour, 2 * time.Hour, 0},
 	} {
-		got := redis.DeriveTTL(test.left, test.fenceLeft)
-		if got != test.want {
-			t.Errorf("TTL of a lock with %v left, its fence %v: got %v, want %v", test.left, test.fenceLeft, got, test.want)
-		}
+		t.Run(test.name, func(t *testing.T) {
+			got := redis.DeriveTTL(test.left, test.fenceLeft)
+			if got != test.want {
+				t.Errorf("TTL of a lock with %v left, its fence %v: got %v, want %v", test.left, test.fenceLeft, got, test.want)
+			}
+		})
 	}
 }

@@ -85,30 +85,32 @@ func TestOnlyAPlainMutexGoesTheShortWay(t *testing.T) {
 		"a candidate of 7": func(c *driver.Claim) { c.Floor = 7 },
 		"a Keep":           func(c *driver.Claim) { c.Keep = time.Second },
 	} {
-		b := newBackend(t, &fakeNode{
-			brief: func(sha string, _ []any) (any, error) {
-				if name == "a Keep" && sha == redis.ScriptSums()["take.lua"] {
-					return int64(1), nil
-				}
-				return nil, errors.New("the fast path")
-			},
-			evalSHA: func(context.Context, string, []string, []any) (any, error) {
-				return []any{int64(1), int64(1), int64(7), int64(16)}, nil
-			},
+		t.Run(name, func(t *testing.T) {
+			b := newBackend(t, &fakeNode{
+				brief: func(sha string, _ []any) (any, error) {
+					if name == "a Keep" && sha == redis.ScriptSums()["take.lua"] {
+						return int64(1), nil
+					}
+					return nil, errors.New("the fast path")
+				},
+				evalSHA: func(context.Context, string, []string, []any) (any, error) {
+					return []any{int64(1), int64(1), int64(7), int64(16)}, nil
+				},
+			})
+			meet(t, b)
+			c := mutex()
+			change(&c)
+			var err error
+			if c.Grant, err = b.Acquire(t.Context(), c); err != nil {
+				t.Errorf("Acquire: %v", err)
+			}
+			if c.Block > 1 || c.Floor > 0 || c.TTL > time.Hour {
+				return // their release is like any other
+			}
+			if err := b.Release(t.Context(), c); err != nil {
+				t.Errorf("Release: %v", err)
+			}
 		})
-		meet(t, b)
-		c := mutex()
-		change(&c)
-		var err error
-		if c.Grant, err = b.Acquire(t.Context(), c); err != nil {
-			t.Errorf("Acquire with %s: %v", name, err)
-		}
-		if c.Block > 1 || c.Floor > 0 || c.TTL > time.Hour {
-			continue // their release is like any other
-		}
-		if err := b.Release(t.Context(), c); err != nil {
-			t.Errorf("Release with %s: %v", name, err)
-		}
 	}
 }
 

@@ -16,32 +16,35 @@ func TestPauseIsShortForThoseWhomNobodyCalls(t *testing.T) {
 	claim := driver.Claim{TTL: time.Minute, Queue: true}
 	holder, foreign := driver.Holder{Held: true}, driver.Holder{Held: true, Foreign: true}
 	for _, test := range []struct {
+		name    string
 		c       driver.Claim
 		h       driver.HeldError
 		deaf    bool
 		waiting int64
 		want    time.Duration
 	}{
-		{claim, driver.HeldError{Holder: holder, Place: 1, Left: 9 * sec}, false, 1, 5 * sec},
-		{claim, driver.HeldError{Holder: holder, Place: 1, Left: 9 * sec}, false, 10_000, 5 * sec},
-		{claim, driver.HeldError{Holder: holder, Place: 1, Left: 9 * ms}, false, 1, 10 * ms}, // it may have died
-		{claim, driver.HeldError{Holder: holder, Place: 2, Left: 9 * ms}, false, 1, 10 * ms}, // so may the first in the queue
-		{claim, driver.HeldError{Place: 2, Left: sec}, false, 1, 1001 * ms},                  // the first was called, and may have died
-		{claim, driver.HeldError{Place: 3, Left: sec}, false, 1, 5 * sec},
-		{claim, driver.HeldError{Holder: holder, Place: 9}, false, 1, ms}, // the store has more to tidy up
-		{claim, driver.HeldError{Holder: foreign, Place: 1, Left: 9 * sec}, false, 1, 400 * ms},
-		{claim, driver.HeldError{Holder: foreign, Place: 1, Left: -1}, false, 200, 400 * ms},
-		{claim, driver.HeldError{Holder: foreign, Place: 1, Left: 9 * sec}, false, 1000, 2 * sec},
-		{claim, driver.HeldError{Holder: foreign, Place: 1, Left: 9 * sec}, false, 10_000, 5 * sec},
-		{claim, driver.HeldError{Holder: foreign, Place: 2, Left: 9 * sec}, false, 1, 5 * sec}, // the first will be told, and calls
-		{claim, driver.HeldError{Holder: holder, Place: 9, Left: 9 * sec}, true, 1, 400 * ms},
-		{claim, driver.HeldError{Holder: holder, Place: 9, Left: 9 * sec}, true, 1000, 2 * sec},
-		{driver.Claim{TTL: 600 * ms, Queue: true}, driver.HeldError{Holder: holder, Place: 10, Left: sec}, false, 10_000, 200 * ms}, // or it loses its place
-		{driver.Claim{TTL: 600 * ms}, driver.HeldError{Holder: holder, Left: sec}, true, 1, 400 * ms},
+		{"first in the queue", claim, driver.HeldError{Holder: holder, Place: 1, Left: 9 * sec}, false, 1, 5 * sec},
+		{"first in the queue among many waiters", claim, driver.HeldError{Holder: holder, Place: 1, Left: 9 * sec}, false, 10_000, 5 * sec},
+		{"holder may have died", claim, driver.HeldError{Holder: holder, Place: 1, Left: 9 * ms}, false, 1, 10 * ms},
+		{"holder and first waiter may have died", claim, driver.HeldError{Holder: holder, Place: 2, Left: 9 * ms}, false, 1, 10 * ms},
+		{"notified first waiter may have died", claim, driver.HeldError{Place: 2, Left: sec}, false, 1, 1001 * ms},
+		{"third in the queue of a free key", claim, driver.HeldError{Place: 3, Left: sec}, false, 1, 5 * sec},
+		{"store has more to clean up", claim, driver.HeldError{Holder: holder, Place: 9}, false, 1, ms},
+		{"foreign holder", claim, driver.HeldError{Holder: foreign, Place: 1, Left: 9 * sec}, false, 1, 400 * ms},
+		{"foreign holder without a TTL", claim, driver.HeldError{Holder: foreign, Place: 1, Left: -1}, false, 200, 400 * ms},
+		{"foreign holder and a thousand waiters", claim, driver.HeldError{Holder: foreign, Place: 1, Left: 9 * sec}, false, 1000, 2 * sec},
+		{"foreign holder and ten thousand waiters", claim, driver.HeldError{Holder: foreign, Place: 1, Left: 9 * sec}, false, 10_000, 5 * sec},
+		{"second behind a foreign holder is notified", claim, driver.HeldError{Holder: foreign, Place: 2, Left: 9 * sec}, false, 1, 5 * sec},
+		{"no subscription", claim, driver.HeldError{Holder: holder, Place: 9, Left: 9 * sec}, true, 1, 400 * ms},
+		{"no subscription and a thousand waiters", claim, driver.HeldError{Holder: holder, Place: 9, Left: 9 * sec}, true, 1000, 2 * sec},
+		{"short TTL must keep its place", driver.Claim{TTL: 600 * ms, Queue: true}, driver.HeldError{Holder: holder, Place: 10, Left: sec}, false, 10_000, 200 * ms},
+		{"short TTL without a place", driver.Claim{TTL: 600 * ms}, driver.HeldError{Holder: holder, Left: sec}, true, 1, 400 * ms},
 	} {
-		if got := redis.PauseFor(test.c, &test.h, !test.deaf, test.waiting); got != test.want {
-			t.Errorf("pause of %+v: got %v, want %v", test, got, test.want)
-		}
+		t.Run(test.name, func(t *testing.T) {
+			if got := redis.PauseFor(test.c, &test.h, !test.deaf, test.waiting); got != test.want {
+				t.Errorf("got %v, want %v", got, test.want)
+			}
+		})
 	}
 }
 
@@ -53,18 +56,20 @@ func TestAWaiterThatIsNotCalledAsksInTime(t *testing.T) {
 		"a holder that dies":     {time.Minute, 2 * time.Second, 2001 * time.Millisecond},
 		"a place that must stay": {9 * time.Second, time.Minute, 3 * time.Second},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			s := newStage(t, 0)
-			s.node.evalSHA = held(s.ids.Next()+":7", 1, test.left)
-			c := waiter(s.ids)
-			c.TTL = test.ttl
-			h, _ := s.listening(t, c)
-			for range 3 {
-				if got := s.wait(t, c, h); got != test.want {
-					t.Errorf("%s: got a wait of %v, want %v", name, got, test.want)
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newStage(t, 0)
+				s.node.evalSHA = held(s.ids.Next()+":7", 1, test.left)
+				c := waiter(s.ids)
+				c.TTL = test.ttl
+				h, _ := s.listening(t, c)
+				for range 3 {
+					if got := s.wait(t, c, h); got != test.want {
+						t.Errorf("got a wait of %v, want %v", got, test.want)
+					}
+					h = s.acquire(t, c)
 				}
-				h = s.acquire(t, c)
-			}
+			})
 		})
 	}
 }
@@ -350,20 +355,23 @@ func TestWaitReturnsWhenTheContextEnds(t *testing.T) {
 
 func TestWaitersNearTheFrontCheckAFreeKeyEachSecond(t *testing.T) {
 	for _, test := range []struct {
+		name    string
 		held    bool
 		place   int
 		waiting int64
 		want    time.Duration
 	}{
-		{false, 32, 1, 1001 * time.Millisecond},
-		{false, 32, 1000, 2 * time.Second},
-		{false, 33, 1, 2 * time.Second},
-		{false, 513, 1, 5 * time.Second},
-		{true, 3, 1, 5 * time.Second},
+		{"near the front", false, 32, 1, 1001 * time.Millisecond},
+		{"near the front among many waiters", false, 32, 1000, 2 * time.Second},
+		{"just behind the front", false, 33, 1, 2 * time.Second},
+		{"far back", false, 513, 1, 5 * time.Second},
+		{"key is held", true, 3, 1, 5 * time.Second},
 	} {
-		h := &driver.HeldError{Place: test.place, Left: time.Second, Holder: driver.Holder{Claim: driver.Claim{ID: "a"}, Held: test.held}}
-		if got := redis.PauseFor(driver.Claim{Queue: true, TTL: time.Minute}, h, true, test.waiting); got != test.want {
-			t.Errorf("%+v: got %v", test, got)
-		}
+		t.Run(test.name, func(t *testing.T) {
+			h := &driver.HeldError{Place: test.place, Left: time.Second, Holder: driver.Holder{Claim: driver.Claim{ID: "a"}, Held: test.held}}
+			if got := redis.PauseFor(driver.Claim{Queue: true, TTL: time.Minute}, h, true, test.waiting); got != test.want {
+				t.Errorf("got %v, want %v", got, test.want)
+			}
+		})
 	}
 }

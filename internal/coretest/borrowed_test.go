@@ -52,19 +52,21 @@ func TestBorrowedStringsStayInEachKindOfLock(t *testing.T) {
 		"Once":      func(c *pawl.Client, key string) acquirer { return c.Once(key, time.Hour).Lock().Acquire },
 		"Election":  func(c *pawl.Client, key string) acquirer { return c.Election(key).Campaign },
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newClient(t, memory.New(nil), nil)
-			defer c.Close()
-			lendtest.Handle(func(lend func(string) string) {
-				if _, err := lock(c.With(pawl.Options{Label: lend("label")}), lend("key"))(t.Context()); err != nil {
-					t.Fatal(err)
+		t.Run(kind, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newClient(t, memory.New(nil), nil)
+				defer c.Close()
+				lendtest.Handle(func(lend func(string) string) {
+					if _, err := lock(c.With(pawl.Options{Label: lend("label")}), lend("key"))(t.Context()); err != nil {
+						t.Fatal(err)
+					}
+				})
+				time.Sleep(time.Minute)
+				s, err := c.Inspect(t.Context(), "key")
+				if err != nil || len(s.Holders) != 1 || s.Holders[0].Key != "key" || s.Holders[0].Label != "label" {
+					t.Errorf("got %+v and %v, want a holder with its key and its label", s.Holders, err)
 				}
 			})
-			time.Sleep(time.Minute)
-			s, err := c.Inspect(t.Context(), "key")
-			if err != nil || len(s.Holders) != 1 || s.Holders[0].Key != "key" || s.Holders[0].Label != "label" {
-				t.Errorf("%s: got %+v and %v, want a holder with its key and its label", kind, s.Holders, err)
-			}
 		})
 	}
 }

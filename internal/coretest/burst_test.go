@@ -66,19 +66,29 @@ func wantErrors(t *testing.T, errs []error, n int, kind error) {
 
 // The queue is longer than a TTL, so a timeout or a lease that began in it would be over.
 func TestABurstHasLimitedAttemptsUnderWay(t *testing.T) {
-	for _, c := range []struct{ trait, option, peak int }{{8, 0, 8}, {8, 100, 100}, {0, 0, 400}, {0, 4, 4}} {
-		synctest.Test(t, func(t *testing.T) {
-			b := backendtest.NewLimited(memory.New(nil), c.trait, time.Second)
-			client := newClient(t, b, &pawl.Options{TTL: pawl.DefaultTTL, ConcurrentAttempts: c.option})
-			defer client.Close()
-			wantErrors(t, inBurst(400, func(key string) error {
-				return client.With(pawl.Options{Label: key}).Mutex(key).Do(t.Context(), func(_ context.Context, l *pawl.Lease) error {
-					return l.Check(20 * time.Second)
-				})
-			})(), 0, nil)
-			if b.Peak() != c.peak || b.Sent() != 400 {
-				t.Errorf("%+v: %d attempts, %d at once", c, b.Sent(), b.Peak())
-			}
+	for _, c := range []struct {
+		name                string
+		trait, option, peak int
+	}{
+		{"the store's limit", 8, 0, 8},
+		{"the option overrides the store's limit", 8, 100, 100},
+		{"no limit", 0, 0, 400},
+		{"only the option", 0, 4, 4},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := backendtest.NewLimited(memory.New(nil), c.trait, time.Second)
+				client := newClient(t, b, &pawl.Options{TTL: pawl.DefaultTTL, ConcurrentAttempts: c.option})
+				defer client.Close()
+				wantErrors(t, inBurst(400, func(key string) error {
+					return client.With(pawl.Options{Label: key}).Mutex(key).Do(t.Context(), func(_ context.Context, l *pawl.Lease) error {
+						return l.Check(20 * time.Second)
+					})
+				})(), 0, nil)
+				if b.Peak() != c.peak || b.Sent() != 400 {
+					t.Errorf("got %d attempts, %d at once, want 400 and %d", b.Sent(), b.Peak(), c.peak)
+				}
+			})
 		})
 	}
 }
@@ -204,18 +214,20 @@ func TestABurstWithDeadlinesWastesNoAttempts(t *testing.T) {
 		"own keys": (*pawl.Client).Mutex,
 		"readers":  func(c *pawl.Client, _ string) *pawl.Lock { return c.ReadLock("one") },
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			b, c := limitedClient(t, 400*time.Millisecond, pawl.Options{Wait: 2 * time.Second})
-			var arrivals atomic.Int64
-			errs := inBurst(2000, func(key string) error {
-				time.Sleep(time.Duration(arrivals.Add(1)) * 10 * time.Millisecond)
-				return lock(c, key).Do(t.Context(), noWork)
-			})()
-			wantErrors(t, errs, len(errs), context.DeadlineExceeded)
-			if locks := 2000 - len(errs); locks < 300 || b.Sent() > locks+2 {
-				t.Errorf("%s: %d locks from %d attempts", name, locks, b.Sent())
-			}
-			time.Sleep(time.Minute)
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b, c := limitedClient(t, 400*time.Millisecond, pawl.Options{Wait: 2 * time.Second})
+				var arrivals atomic.Int64
+				errs := inBurst(2000, func(key string) error {
+					time.Sleep(time.Duration(arrivals.Add(1)) * 10 * time.Millisecond)
+					return lock(c, key).Do(t.Context(), noWork)
+				})()
+				wantErrors(t, errs, len(errs), context.DeadlineExceeded)
+				if locks := 2000 - len(errs); locks < 300 || b.Sent() > locks+2 {
+					t.Errorf("%d locks from %d attempts", locks, b.Sent())
+				}
+				time.Sleep(time.Minute)
+			})
 		})
 	}
 }
@@ -373,35 +385,37 @@ func TestABurstIsNoOutage(t *testing.T) {
 func TestABurstOfMultisFinishesWhatItBegins(t *testing.T) {
 	type call = func(*pawl.Multi, context.Context) (pawl.MultiLease, error)
 	for name, acquire := range map[string]call{"try": (*pawl.Multi).TryAcquire, "wait": (*pawl.Multi).Acquire} {
-		for _, underLeader := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
-				b, c := limitedClient(t, 50*time.Millisecond, pawl.Options{})
-				ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
-				defer cancel()
-				if underLeader {
-					leader, err := c.Mutex("leader").Acquire(ctx)
-					if err != nil {
-						t.Fatal(err)
+		for where, underLeader := range map[string]bool{"alone": false, "under a leader": true} {
+			t.Run(name+"/"+where, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					b, c := limitedClient(t, 50*time.Millisecond, pawl.Options{})
+					ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+					defer cancel()
+					if underLeader {
+						leader, err := c.Mutex("leader").Acquire(ctx)
+						if err != nil {
+							t.Fatal(err)
+						}
+						ctx = leader.Context(ctx)
 					}
-					ctx = leader.Context(ctx)
-				}
-				const callers, keys = 1000, 5
-				served := callers - len(inBurst(callers, func(key string) error {
-					var locks []*pawl.Lock
-					for i := range keys {
-						locks = append(locks, c.Mutex(fmt.Sprint(key, "/", i)))
+					const callers, keys = 1000, 5
+					served := callers - len(inBurst(callers, func(key string) error {
+						var locks []*pawl.Lock
+						for i := range keys {
+							locks = append(locks, c.Mutex(fmt.Sprint(key, "/", i)))
+						}
+						held, err := acquire(c.Multi(locks...), ctx)
+						if err != nil {
+							return err
+						}
+						return held.Release(t.Context())
+					})())
+					// The store has time for 640 attempts.
+					if served < 100 || b.Peak() > 8 {
+						t.Errorf("%d served by %d attempts, %d at once", served, b.Sent(), b.Peak())
 					}
-					held, err := acquire(c.Multi(locks...), ctx)
-					if err != nil {
-						return err
-					}
-					return held.Release(t.Context())
-				})())
-				// The store has time for 640 attempts.
-				if served < 100 || b.Peak() > 8 {
-					t.Errorf("%s, under a leader %v: %d served by %d attempts, %d at once", name, underLeader, served, b.Sent(), b.Peak())
-				}
-				time.Sleep(time.Minute)
+					time.Sleep(time.Minute)
+				})
 			})
 		}
 	}

@@ -213,24 +213,26 @@ func TestCloseOfAClientWhoseStoreIsGone(t *testing.T) {
 		"blackhole": func(ctx context.Context) error { <-ctx.Done(); return context.Cause(ctx) },
 		"deaf":      func(context.Context) error { time.Sleep(time.Hour); return errDown },
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			b := &backendtest.Faulty{Backend: memory.New(nil)}
-			b.OnRelease = func(ctx context.Context, _ driver.Claim) error { return fail(ctx) }
-			c := newClient(t, b, &pawl.Options{TTL: time.Hour})
-			lease := acquire(t, c.Mutex("invoice/42"))
-			start := time.Now()
-			err := c.Close()
-			if got := time.Since(start); got > 5*time.Second {
-				t.Errorf("%s: Close took %v, want at most 5s", name, got)
-			}
-			var e *pawl.Error
-			if !errors.As(err, &e) || e.Key != "invoice/42" || e.Op != "release" {
-				t.Errorf("%s: got %v, want an error that names the key", name, err)
-			}
-			if lease.Valid() {
-				t.Errorf("%s: the lease is valid after Close", name)
-			}
-			time.Sleep(2 * time.Hour)
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := &backendtest.Faulty{Backend: memory.New(nil)}
+				b.OnRelease = func(ctx context.Context, _ driver.Claim) error { return fail(ctx) }
+				c := newClient(t, b, &pawl.Options{TTL: time.Hour})
+				lease := acquire(t, c.Mutex("invoice/42"))
+				start := time.Now()
+				err := c.Close()
+				if got := time.Since(start); got > 5*time.Second {
+					t.Errorf("Close took %v, want at most 5s", got)
+				}
+				var e *pawl.Error
+				if !errors.As(err, &e) || e.Key != "invoice/42" || e.Op != "release" {
+					t.Errorf("got %v, want an error that names the key", err)
+				}
+				if lease.Valid() {
+					t.Error("the lease is valid after Close")
+				}
+				time.Sleep(2 * time.Hour)
+			})
 		})
 	}
 }

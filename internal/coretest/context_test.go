@@ -17,43 +17,45 @@ import (
 // The context for the work ends when the lease or the caller's context does, and says
 // which. When Release returns, it has ended.
 func TestTheContextOfTheWorkEndsWithItsLeaseOrItsCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		type key struct{}
-		errShift := errors.New("the shift is over")
-		for name, tt := range map[string]struct {
-			end  func(c *pawl.Client, l *pawl.Lease, cancel context.CancelCauseFunc)
-			err  error
-			want error
-		}{
-			"release": {func(_ *pawl.Client, l *pawl.Lease, _ context.CancelCauseFunc) { l.Release(t.Context()) }, context.Canceled, pawl.ErrReleased},
-			"close":   {func(c *pawl.Client, _ *pawl.Lease, _ context.CancelCauseFunc) { c.Close() }, context.Canceled, pawl.ErrLost},
-			"cancel":  {func(_ *pawl.Client, _ *pawl.Lease, cancel context.CancelCauseFunc) { cancel(errShift) }, context.Canceled, errShift},
-			"deadline": {func(*pawl.Client, *pawl.Lease, context.CancelCauseFunc) {
-				time.Sleep(time.Minute)
-				synctest.Wait()
-			}, context.DeadlineExceeded, context.DeadlineExceeded},
-		} {
-			c := newClient(t, memory.New(nil), nil)
-			lease := acquire(t, c.Mutex("k"))
-			caller, cancel := context.WithCancelCause(context.WithValue(t.Context(), key{}, "v"))
-			timed, free := context.WithTimeout(caller, time.Minute)
-			ctx := lease.Context(timed)
-			want, _ := timed.Deadline()
-			if got, ok := ctx.Deadline(); ctx.Err() != nil || ctx.Value(key{}) != "v" || !ok || !got.Equal(want) {
-				t.Errorf("%s: got %v, %v and %v before the end, want the value and the deadline of the caller", name, ctx.Err(), ctx.Value(key{}), got)
-			}
-			tt.end(c, lease, cancel)
-			if ctx.Err() != tt.err || !errors.Is(context.Cause(ctx), tt.want) {
-				t.Errorf("%s: got %v because of %v, want %v because of %v", name, ctx.Err(), context.Cause(ctx), tt.err, tt.want)
-			}
-			if late := lease.Context(t.Context()); lease.Valid() != (late.Err() == nil) {
-				t.Errorf("%s: a context that comes after it: got %v", name, late.Err())
-			}
-			lease.Release(t.Context())
-			free()
-			c.Close()
-		}
-	})
+	type key struct{}
+	errShift := errors.New("the shift is over")
+	for name, tt := range map[string]struct {
+		end  func(t *testing.T, c *pawl.Client, l *pawl.Lease, cancel context.CancelCauseFunc)
+		err  error
+		want error
+	}{
+		"release": {func(t *testing.T, _ *pawl.Client, l *pawl.Lease, _ context.CancelCauseFunc) { l.Release(t.Context()) }, context.Canceled, pawl.ErrReleased},
+		"close":   {func(_ *testing.T, c *pawl.Client, _ *pawl.Lease, _ context.CancelCauseFunc) { c.Close() }, context.Canceled, pawl.ErrLost},
+		"cancel":  {func(_ *testing.T, _ *pawl.Client, _ *pawl.Lease, cancel context.CancelCauseFunc) { cancel(errShift) }, context.Canceled, errShift},
+		"deadline": {func(*testing.T, *pawl.Client, *pawl.Lease, context.CancelCauseFunc) {
+			time.Sleep(time.Minute)
+			synctest.Wait()
+		}, context.DeadlineExceeded, context.DeadlineExceeded},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newClient(t, memory.New(nil), nil)
+				lease := acquire(t, c.Mutex("k"))
+				caller, cancel := context.WithCancelCause(context.WithValue(t.Context(), key{}, "v"))
+				timed, free := context.WithTimeout(caller, time.Minute)
+				ctx := lease.Context(timed)
+				want, _ := timed.Deadline()
+				if got, ok := ctx.Deadline(); ctx.Err() != nil || ctx.Value(key{}) != "v" || !ok || !got.Equal(want) {
+					t.Errorf("got %v, %v and %v before the end, want the value and the deadline of the caller", ctx.Err(), ctx.Value(key{}), got)
+				}
+				tt.end(t, c, lease, cancel)
+				if ctx.Err() != tt.err || !errors.Is(context.Cause(ctx), tt.want) {
+					t.Errorf("got %v because of %v, want %v because of %v", ctx.Err(), context.Cause(ctx), tt.err, tt.want)
+				}
+				if late := lease.Context(t.Context()); lease.Valid() != (late.Err() == nil) {
+					t.Errorf("a context that comes after it: got %v", late.Err())
+				}
+				lease.Release(t.Context())
+				free()
+				c.Close()
+			})
+		})
+	}
 }
 
 // A long lease keeps nothing of the short contexts that were under it, nor does a long

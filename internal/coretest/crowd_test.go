@@ -226,30 +226,32 @@ func TestAClientDoesNotGrow(t *testing.T) {
 			}
 		},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			// A store that keeps nothing: what grows is the client's.
-			b := &backendtest.Faulty{Backend: memory.New(nil)}
-			b.OnAcquire = func(_ context.Context, c driver.Claim) (driver.Grant, error) {
-				if c.Key == "held" {
-					return driver.Grant{}, &driver.HeldError{Place: 1, Left: time.Hour}
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				// A store that keeps nothing: what grows is the client's.
+				b := &backendtest.Faulty{Backend: memory.New(nil)}
+				b.OnAcquire = func(_ context.Context, c driver.Claim) (driver.Grant, error) {
+					if c.Key == "held" {
+						return driver.Grant{}, &driver.HeldError{Place: 1, Left: time.Hour}
+					}
+					return driver.Grant{Token: 1, Block: 1, TTL: c.TTL, Holder: c.ID}, nil
 				}
-				return driver.Grant{Token: 1, Block: 1, TTL: c.TTL, Holder: c.ID}, nil
-			}
-			b.OnWait = func(ctx context.Context, _ driver.Claim, _ *driver.HeldError) error {
-				<-ctx.Done()
-				return context.Cause(ctx)
-			}
-			b.OnRelease = func(context.Context, driver.Claim) error { return nil }
-			c := newClient(t, b, nil)
-			defer c.Close()
-			const n = 86_400 // four for each name, or seconds of a day
-			play(t, c, n/10)
-			before := inUse()
-			play(t, c, n)
-			if grown := inUse() - before; grown > 1<<20 {
-				t.Errorf("%s: %d more bytes are in use after %d, want less than a MiB", name, grown, n)
-			}
-			runtime.KeepAlive(c)
+				b.OnWait = func(ctx context.Context, _ driver.Claim, _ *driver.HeldError) error {
+					<-ctx.Done()
+					return context.Cause(ctx)
+				}
+				b.OnRelease = func(context.Context, driver.Claim) error { return nil }
+				c := newClient(t, b, nil)
+				defer c.Close()
+				const n = 86_400 // four for each name, or seconds of a day
+				play(t, c, n/10)
+				before := inUse()
+				play(t, c, n)
+				if grown := inUse() - before; grown > 1<<20 {
+					t.Errorf("%d more bytes are in use after %d, want less than a MiB", grown, n)
+				}
+				runtime.KeepAlive(c)
+			})
 		})
 	}
 }

@@ -30,30 +30,32 @@ func TestATryIsRepeatedOnceAfterAClosedConnection(t *testing.T) {
 		"then refused": {[]error{io.EOF, errors.Join(driver.ErrRefused, other)}, other},
 		"not closed":   {[]error{other}, other},
 	} {
-		for _, arrival := range []time.Duration{0, time.Second} { // of the first attempt at the store
-			synctest.Test(t, func(t *testing.T) {
-				b, sent := &backendtest.Faulty{Backend: memory.New(nil)}, 0
-				b.OnAcquire = func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
-					if sent++; sent == 1 {
-						time.AfterFunc(arrival, func() { _, _ = b.Backend.Acquire(t.Context(), claim) })
-						time.Sleep(time.Millisecond)
+		for when, arrival := range map[string]time.Duration{"first attempt arrives immediately": 0, "first attempt arrives late": time.Second} {
+			t.Run(name+"/"+when, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					b, sent := &backendtest.Faulty{Backend: memory.New(nil)}, 0
+					b.OnAcquire = func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
+						if sent++; sent == 1 {
+							time.AfterFunc(arrival, func() { _, _ = b.Backend.Acquire(t.Context(), claim) })
+							time.Sleep(time.Millisecond)
+						}
+						if sent <= len(c.results) && c.results[sent-1] != nil {
+							return driver.Grant{}, c.results[sent-1]
+						}
+						return b.Backend.Acquire(ctx, claim)
 					}
-					if sent <= len(c.results) && c.results[sent-1] != nil {
-						return driver.Grant{}, c.results[sent-1]
+					client := newClient(t, b, &pawl.Options{TTL: time.Hour})
+					defer client.Close()
+					lease, err := client.Mutex("k").TryAcquire(t.Context())
+					if !errors.Is(err, c.want) || errors.Is(err, driver.ErrRefused) || sent != len(c.results) {
+						t.Errorf("got %v after %d attempts, want %v after %d", err, sent, c.want, len(c.results))
 					}
-					return b.Backend.Acquire(ctx, claim)
-				}
-				client := newClient(t, b, &pawl.Options{TTL: time.Hour})
-				defer client.Close()
-				lease, err := client.Mutex("k").TryAcquire(t.Context())
-				if !errors.Is(err, c.want) || errors.Is(err, driver.ErrRefused) || sent != len(c.results) {
-					t.Errorf("%s: got %v after %d attempts, want %v after %d", name, err, sent, c.want, len(c.results))
-				}
-				_ = lease.Release(t.Context())
-				time.Sleep(time.Minute)
-				if s, err := client.Inspect(t.Context(), "k"); err != nil || len(s.Holders) > 0 {
-					t.Errorf("%s: an attempt that arrived after %v has left %v, %v", name, arrival, s.Holders, err)
-				}
+					_ = lease.Release(t.Context())
+					time.Sleep(time.Minute)
+					if s, err := client.Inspect(t.Context(), "k"); err != nil || len(s.Holders) > 0 {
+						t.Errorf("an attempt that arrived after %v has left %v, %v", arrival, s.Holders, err)
+					}
+				})
 			})
 		}
 	}
@@ -107,61 +109,71 @@ func TestAForeignHolderIsForcedOutOnlyOnce(t *testing.T) {
 		"closed idle connection": {closedIdle: true},
 		"not sent":               {unsent: errors.Join(driver.ErrRefused, io.EOF)},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			b, revokes := &backendtest.Faulty{Backend: memory.New(nil)}, 0
-			if _, err := b.Acquire(t.Context(), driver.Claim{Key: "k", ID: "1", Weight: 1, Capacity: 1, TTL: time.Hour}); err != nil {
-				t.Fatal(err)
-			}
-			b.Before = func(_ context.Context, op backendtest.Op) (err error) {
-				if c.closedIdle {
-					c.closedIdle, err = false, io.EOF
-				} else if op == backendtest.Revoke {
-					c.unsent, err = nil, c.unsent
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b, revokes := &backendtest.Faulty{Backend: memory.New(nil)}, 0
+				if _, err := b.Acquire(t.Context(), driver.Claim{Key: "k", ID: "1", Weight: 1, Capacity: 1, TTL: time.Hour}); err != nil {
+					t.Fatal(err)
 				}
-				return err
-			}
-			b.After = func(_ context.Context, op backendtest.Op) error {
-				if op != backendtest.Revoke {
-					return nil
+				b.Before = func(_ context.Context, op backendtest.Op) (err error) {
+					if c.closedIdle {
+						c.closedIdle, err = false, io.EOF
+					} else if op == backendtest.Revoke {
+						c.unsent, err = nil, c.unsent
+					}
+					return err
 				}
-				revokes++
-				return c.lost
-			}
-			client := newClient(t, b, nil)
-			defer client.Close()
-			if err := client.ForceRelease(t.Context(), "k", "1", "test"); !errors.Is(err, c.lost) || revokes != 1 {
-				t.Errorf("%s: got %v after %d requests, want %v after one", name, err, revokes, c.lost)
-			}
+				b.After = func(_ context.Context, op backendtest.Op) error {
+					if op != backendtest.Revoke {
+						return nil
+					}
+					revokes++
+					return c.lost
+				}
+				client := newClient(t, b, nil)
+				defer client.Close()
+				if err := client.ForceRelease(t.Context(), "k", "1", "test"); !errors.Is(err, c.lost) || revokes != 1 {
+					t.Errorf("got %v after %d requests, want %v after one", err, revokes, c.lost)
+				}
+			})
 		})
 	}
 }
 
 func TestARequestThatFailsTwiceShowsBothCauses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := &backendtest.Faulty{Backend: memory.New(nil)}
-		client := newClient(t, b, nil)
-		defer client.Close()
-		lease := acquire(t, client.Mutex("k"))
-		for name, call := range map[string]func() error{
-			"Renew":        func() error { return lease.Renew(t.Context()) },
-			"ForceRelease": func() error { return client.ForceRelease(t.Context(), "k", lease.ID(), "test") },
-			"Inspect":      func() error { _, err := client.Inspect(t.Context(), "k"); return err },
-		} {
-			b.Before = func(context.Context, backendtest.Op) error {
-				b.Before = nil
-				b.Fail(fmt.Errorf("%w: %w: WRONGPASS", driver.ErrRefused, fs.ErrPermission))
-				return io.EOF
-			}
-			err := call()
-			b.Heal()
-			if !errors.Is(err, io.EOF) || !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), "WRONGPASS") {
-				t.Fatalf("%s: got %v, want both causes", name, err)
-			}
-			if errors.Is(err, driver.ErrRefused) || strings.Contains(err.Error(), "nothing was done") {
-				t.Errorf("%s: got %v, want an unknown outcome", name, err)
-			}
-		}
-	})
+	for name, call := range map[string]func(context.Context, *pawl.Client, *pawl.Lease) error{
+		"Renew": func(ctx context.Context, _ *pawl.Client, l *pawl.Lease) error { return l.Renew(ctx) },
+		"ForceRelease": func(ctx context.Context, c *pawl.Client, l *pawl.Lease) error {
+			return c.ForceRelease(ctx, "k", l.ID(), "test")
+		},
+		"Inspect": func(ctx context.Context, c *pawl.Client, _ *pawl.Lease) error {
+			_, err := c.Inspect(ctx, "k")
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := &backendtest.Faulty{Backend: memory.New(nil)}
+				client := newClient(t, b, nil)
+				defer client.Close()
+				lease := acquire(t, client.Mutex("k"))
+
+				b.Before = func(context.Context, backendtest.Op) error {
+					b.Before = nil
+					b.Fail(fmt.Errorf("%w: %w: WRONGPASS", driver.ErrRefused, fs.ErrPermission))
+					return io.EOF
+				}
+				err := call(t.Context(), client, lease)
+				b.Heal()
+				if !errors.Is(err, io.EOF) || !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), "WRONGPASS") {
+					t.Fatalf("got %v, want both causes", err)
+				}
+				if errors.Is(err, driver.ErrRefused) || strings.Contains(err.Error(), "nothing was done") {
+					t.Errorf("got %v, want an unknown outcome", err)
+				}
+			})
+		})
+	}
 }
 
 // A closingList backend loses its connection after it has listed its holders.

@@ -81,47 +81,50 @@ func TestDoEndsTheWorkWithTheCaller(t *testing.T) {
 // An acquire that would wait for its own caller is an error, and says so at
 // once; whatever can be granted, or belongs to others, is not.
 func TestAnAcquireThatWouldWaitForItself(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newClient(t, memory.New(nil), nil)
-		defer c.Close()
-		lock := map[string]*pawl.Lock{
-			"mutex": c.Mutex("k"), "writer": c.WriteLock("k"), "reader": c.ReadLock("k"),
-			"share": c.Semaphore("k", 2), "other": c.Mutex("other"),
-		}
-		for _, tt := range []struct {
-			outer, inner string
-			deadlock     bool
-		}{
-			{"mutex", "mutex", true},
-			{"mutex", "reader", true},
-			{"writer", "reader", true},
-			{"reader", "writer", true},
-			{"share", "mutex", true},
-			{"reader", "reader", false},
-			{"share", "share", false},
-			{"mutex", "other", false},
-		} {
-			outer := acquire(t, lock[tt.outer])
-			ctx := outer.Context(t.Context())
-			between := acquireIn(t, c.Mutex("between"), ctx)
-			inner, err := lock[tt.inner].Acquire(between.Context(ctx))
-			if got := errors.Is(err, pawl.ErrDeadlock); got != tt.deadlock {
-				t.Errorf("%s in %s: got %v, want a deadlock %v", tt.inner, tt.outer, err, tt.deadlock)
-			}
-			if err == nil {
-				inner.Release(t.Context())
-			} else {
-				wantOneError(t, err, "acquire")
-			}
-			between.Release(t.Context())
-			outer.Release(t.Context())
-			if tt.outer != tt.inner {
-				continue
-			}
-			again := acquireIn(t, lock[tt.inner], ctx) // it is over: nothing to wait for
-			again.Release(t.Context())
-		}
-	})
+	for _, tt := range []struct {
+		outer, inner string
+		deadlock     bool
+	}{
+		{"mutex", "mutex", true},
+		{"mutex", "reader", true},
+		{"writer", "reader", true},
+		{"reader", "writer", true},
+		{"share", "mutex", true},
+		{"reader", "reader", false},
+		{"share", "share", false},
+		{"mutex", "other", false},
+	} {
+		t.Run(tt.inner+" in "+tt.outer, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newClient(t, memory.New(nil), nil)
+				defer c.Close()
+				lock := map[string]*pawl.Lock{
+					"mutex": c.Mutex("k"), "writer": c.WriteLock("k"), "reader": c.ReadLock("k"),
+					"share": c.Semaphore("k", 2), "other": c.Mutex("other"),
+				}
+
+				outer := acquire(t, lock[tt.outer])
+				ctx := outer.Context(t.Context())
+				between := acquireIn(t, c.Mutex("between"), ctx)
+				inner, err := lock[tt.inner].Acquire(between.Context(ctx))
+				if got := errors.Is(err, pawl.ErrDeadlock); got != tt.deadlock {
+					t.Errorf("got %v, want a deadlock %v", err, tt.deadlock)
+				}
+				if err == nil {
+					inner.Release(t.Context())
+				} else {
+					wantOneError(t, err, "acquire")
+				}
+				between.Release(t.Context())
+				outer.Release(t.Context())
+				if tt.outer != tt.inner {
+					return
+				}
+				again := acquireIn(t, lock[tt.inner], ctx) // it is over: nothing to wait for
+				again.Release(t.Context())
+			})
+		})
+	}
 }
 
 func acquireIn(t *testing.T, l *pawl.Lock, ctx context.Context) *pawl.Lease {
@@ -136,32 +139,35 @@ func acquireIn(t *testing.T, l *pawl.Lock, ctx context.Context) *pawl.Lease {
 // Each error of the store keeps its kind, whatever the request was.
 func TestErrorsKeepTheirKind(t *testing.T) {
 	for _, tt := range []struct {
+		name   string
 		answer error
 		kinds  []error // of which it is one
 	}{
-		{errDown, nil},
-		{driver.ErrRefused, nil},
-		{&driver.HeldError{}, []error{pawl.ErrHeld}},
-		{driver.ErrUnsupported, []error{pawl.ErrUnsupported}},
-		{&driver.FieldError{Field: "Key"}, []error{pawl.ErrInvalid}},
+		{"outage", errDown, nil},
+		{"refused", driver.ErrRefused, nil},
+		{"held", &driver.HeldError{}, []error{pawl.ErrHeld}},
+		{"unsupported", driver.ErrUnsupported, []error{pawl.ErrUnsupported}},
+		{"invalid field", &driver.FieldError{Field: "Key"}, []error{pawl.ErrInvalid}},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			b := down()
-			b.OnAcquire = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, tt.answer }
-			c := newClient(t, b, nil)
-			_, err := c.Mutex("k").TryAcquire(t.Context())
-			for _, kind := range []error{pawl.ErrHeld, pawl.ErrLost, pawl.ErrUnsupported, pawl.ErrInvalid, pawl.ErrReleased, pawl.ErrClosed, pawl.ErrDeadlock} {
-				want := len(tt.kinds) > 0 && tt.kinds[0] == kind
-				if got := errors.Is(err, kind); got != want {
-					t.Errorf("%v: is it %v? got %v, want %v", err, kind, got, want)
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := down()
+				b.OnAcquire = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, tt.answer }
+				c := newClient(t, b, nil)
+				_, err := c.Mutex("k").TryAcquire(t.Context())
+				for _, kind := range []error{pawl.ErrHeld, pawl.ErrLost, pawl.ErrUnsupported, pawl.ErrInvalid, pawl.ErrReleased, pawl.ErrClosed, pawl.ErrDeadlock} {
+					want := len(tt.kinds) > 0 && tt.kinds[0] == kind
+					if got := errors.Is(err, kind); got != want {
+						t.Errorf("%v: is it %v? got %v, want %v", err, kind, got, want)
+					}
 				}
-			}
-			var e *pawl.Error
-			if !errors.As(err, &e) || e.Op != "acquire" || e.Key != "k" || e.Backend != "memory" || e.Err == nil {
-				t.Errorf("got %#v, want an Error that says acquire, k and memory", err)
-			}
-			time.Sleep(time.Minute) // the claim is being withdrawn
-			c.Close()
+				var e *pawl.Error
+				if !errors.As(err, &e) || e.Op != "acquire" || e.Key != "k" || e.Backend != "memory" || e.Err == nil {
+					t.Errorf("got %#v, want an Error that says acquire, k and memory", err)
+				}
+				time.Sleep(time.Minute) // the claim is being withdrawn
+				c.Close()
+			})
 		})
 	}
 }

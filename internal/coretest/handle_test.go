@@ -272,50 +272,52 @@ func TestAPeriodGoesAlong(t *testing.T) {
 		{"Once", nil, func(c *pawl.Client) *pawl.Lock { return c.Once("k", time.Hour).Lock() }, time.Hour},
 		{"MinHold", &pawl.Options{MinHold: time.Hour}, func(c *pawl.Client) *pawl.Lock { return c.Mutex("k") }, 20*time.Minute + 10*time.Second},
 	} {
-		for _, vanishes := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
-				store := new(memory.Store)
-				c, other := newClient(t, memory.New(store), test.opts), newClient(t, memory.New(store), nil)
-				defer c.Close()
-				defer other.Close()
-				var gone atomic.Bool
-				b := &backendtest.Faulty{Backend: memory.New(store)}
-				b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-					if gone.Load() {
-						return driver.Grant{}, errDown
+		for end, vanishes := range map[string]bool{"new holder releases": false, "new holder vanishes": true} {
+			t.Run(test.name+"/"+end, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					store := new(memory.Store)
+					c, other := newClient(t, memory.New(store), test.opts), newClient(t, memory.New(store), nil)
+					defer c.Close()
+					defer other.Close()
+					var gone atomic.Bool
+					b := &backendtest.Faulty{Backend: memory.New(store)}
+					b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+						if gone.Load() {
+							return driver.Grant{}, errDown
+						}
+						return b.Backend.Renew(ctx, c)
 					}
-					return b.Backend.Renew(ctx, c)
-				}
-				b.OnRelease = func(ctx context.Context, c driver.Claim) error {
-					if gone.Load() {
-						return errDown
+					b.OnRelease = func(ctx context.Context, c driver.Claim) error {
+						if gone.Load() {
+							return errDown
+						}
+						return b.Backend.Release(ctx, c)
 					}
-					return b.Backend.Release(ctx, c)
-				}
-				worker := newClient(t, b, nil)
-				defer worker.Close()
+					worker := newClient(t, b, nil)
+					defer worker.Close()
 
-				began := time.Now()
-				lease := acquire(t, test.lock(c))
-				time.Sleep(10 * time.Minute)
-				handle := detach(t, lease)
-				time.Sleep(5 * time.Second)
-				resumed := resume(t, worker, handle)
-				time.Sleep(time.Until(began.Add(20 * time.Minute)))
-				earliest, latest := time.Hour, time.Hour
-				if vanishes {
-					gone.Store(true)
-					earliest, latest = test.vanished-5*time.Second, test.vanished // a while after the last renewal
-				} else if err := resumed.Release(t.Context()); err != nil {
-					t.Error(err)
-				}
-				next := acquire(t, other.Mutex("k"))
-				if got := time.Since(began); got < earliest || got > latest {
-					t.Errorf("%s, vanishes %v: the key was free after %v, want %v to %v", test.name, vanishes, got, earliest, latest)
-				}
-				if err := next.Release(t.Context()); err != nil {
-					t.Error(err)
-				}
+					began := time.Now()
+					lease := acquire(t, test.lock(c))
+					time.Sleep(10 * time.Minute)
+					handle := detach(t, lease)
+					time.Sleep(5 * time.Second)
+					resumed := resume(t, worker, handle)
+					time.Sleep(time.Until(began.Add(20 * time.Minute)))
+					earliest, latest := time.Hour, time.Hour
+					if vanishes {
+						gone.Store(true)
+						earliest, latest = test.vanished-5*time.Second, test.vanished // a while after the last renewal
+					} else if err := resumed.Release(t.Context()); err != nil {
+						t.Error(err)
+					}
+					next := acquire(t, other.Mutex("k"))
+					if got := time.Since(began); got < earliest || got > latest {
+						t.Errorf("the key was free after %v, want %v to %v", got, earliest, latest)
+					}
+					if err := next.Release(t.Context()); err != nil {
+						t.Error(err)
+					}
+				})
 			})
 		}
 	}

@@ -323,51 +323,53 @@ func TestFailingClaimIsNotHandedOver(t *testing.T) {
 // The answer to a renewal that was under way when the claim was handed over is
 // for whoever has it then.
 func TestAnswersFollowTheClaim(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		for name, test := range map[string]struct {
-			err   error
-			valid bool
-			left  time.Duration // 70ms after the renewal was sent
-		}{
-			"renewed": {nil, true, 10*time.Second - 100*time.Millisecond - 2*time.Millisecond - time.Second - 70*time.Millisecond},
-			"lost":    {&pawl.LostError{Reason: driver.Deleted}, false, 0},
-		} {
-			store := new(memory.Store)
-			b, _, _ := counting(store)
-			sent, answer := make(chan bool, 10), make(chan bool)
-			b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-				sent <- true
-				<-answer // whatever becomes of ctx
-				if test.err != nil {
-					return driver.Grant{}, test.err
+	for name, test := range map[string]struct {
+		err   error
+		valid bool
+		left  time.Duration // 70ms after the renewal was sent
+	}{
+		"renewed": {nil, true, 10*time.Second - 100*time.Millisecond - 2*time.Millisecond - time.Second - 70*time.Millisecond},
+		"lost":    {&pawl.LostError{Reason: driver.Deleted}, false, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store := new(memory.Store)
+				b, _, _ := counting(store)
+				sent, answer := make(chan bool, 10), make(chan bool)
+				b.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+					sent <- true
+					<-answer // whatever becomes of ctx
+					if test.err != nil {
+						return driver.Grant{}, test.err
+					}
+					return b.Backend.Renew(context.WithoutCancel(ctx), c)
 				}
-				return b.Backend.Renew(context.WithoutCancel(ctx), c)
-			}
-			c := newClient(t, b, nil)
-			first := acquire(t, c.Mutex("k"))
-			line := gather(t.Context(), c.Mutex("k"), 2)
-			first.Release(t.Context())
-			second := <-line.leases
-			time.Sleep(10 * time.Millisecond)
-			go second.Renew(t.Context())
-			<-sent
-			time.Sleep(50 * time.Millisecond)
-			second.Release(t.Context())
-			third := <-line.leases
-			time.Sleep(20 * time.Millisecond)
-			answer <- true
-			synctest.Wait()
-			if got := third.Valid(); got != test.valid {
-				t.Errorf("%s: valid is %v, want %v", name, got, test.valid)
-			}
-			if got := time.Until(third.Deadline()); test.valid && got != test.left {
-				t.Errorf("%s: %v left, want %v: counted from when the renewal was sent", name, got, test.left)
-			}
-			third.Release(t.Context())
-			close(answer)
-			c.Close()
-		}
-	})
+				c := newClient(t, b, nil)
+				first := acquire(t, c.Mutex("k"))
+				line := gather(t.Context(), c.Mutex("k"), 2)
+				first.Release(t.Context())
+				second := <-line.leases
+				time.Sleep(10 * time.Millisecond)
+				go second.Renew(t.Context())
+				<-sent
+				time.Sleep(50 * time.Millisecond)
+				second.Release(t.Context())
+				third := <-line.leases
+				time.Sleep(20 * time.Millisecond)
+				answer <- true
+				synctest.Wait()
+				if got := third.Valid(); got != test.valid {
+					t.Errorf("valid is %v, want %v", got, test.valid)
+				}
+				if got := time.Until(third.Deadline()); test.valid && got != test.left {
+					t.Errorf("%v left, want %v: counted from when the renewal was sent", got, test.left)
+				}
+				third.Release(t.Context())
+				close(answer)
+				c.Close()
+			})
+		})
+	}
 }
 
 // While one of ours waits in the store, because a lease lasted, a release goes to
@@ -423,30 +425,32 @@ func TestLongHoldSendsOneToTheStore(t *testing.T) {
 
 // With a MinHold, and in a store without blocks, every hold asks the store.
 func TestHandOverIsNotForAll(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		for name, opts := range map[string]*pawl.Options{
-			"off":     {Handover: 1},
-			"MinHold": {MinHold: time.Second},
-		} {
-			store := new(memory.Store)
-			b, acquires, _ := counting(store)
-			c := newClient(t, b, opts)
-			start := time.Now()
-			first := acquire(t, c.Mutex("k"))
-			line := gather(t.Context(), c.Mutex("k"), 3)
-			if got := acquires.Load(); got != 4 {
-				t.Errorf("%s: got %d acquires, want 4", name, got)
-			}
-			first.Release(t.Context())
-			for range 3 {
-				(<-line.leases).Release(t.Context())
-			}
-			if got := time.Since(start); got < 3*opts.MinHold {
-				t.Errorf("%s: three holds after %v, want %v each", name, got, opts.MinHold)
-			}
-			c.Close()
-		}
-	})
+	for name, opts := range map[string]*pawl.Options{
+		"off":     {Handover: 1},
+		"MinHold": {MinHold: time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store := new(memory.Store)
+				b, acquires, _ := counting(store)
+				c := newClient(t, b, opts)
+				start := time.Now()
+				first := acquire(t, c.Mutex("k"))
+				line := gather(t.Context(), c.Mutex("k"), 3)
+				if got := acquires.Load(); got != 4 {
+					t.Errorf("got %d acquires, want 4", got)
+				}
+				first.Release(t.Context())
+				for range 3 {
+					(<-line.leases).Release(t.Context())
+				}
+				if got := time.Since(start); got < 3*opts.MinHold {
+					t.Errorf("three holds after %v, want %v each", got, opts.MinHold)
+				}
+				c.Close()
+			})
+		})
+	}
 }
 
 // While the store is down each waiter has its own patience, and none goes through

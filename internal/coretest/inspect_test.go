@@ -37,35 +37,38 @@ func (d deaf) List(context.Context, string) iter.Seq2[driver.Holder, error] {
 // Inspect and ForceRelease wait no longer than their context, even if the store does not
 // answer.
 func TestNobodyWaitsLongerThanHisContext(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := deaf{memory.New(nil), make(chan struct{})}
-		defer close(store.wake)
-		client := newClient(t, store, nil)
-		defer client.Close()
-		for what, ask := range map[string]func(context.Context) error{
-			"Inspect": func(ctx context.Context) error {
-				_, err := client.Inspect(ctx, "k")
-				return err
-			},
-			"List": func(ctx context.Context) (last error) {
-				for _, err := range client.List(ctx, "") {
-					last = err
-				}
-				return last
-			},
-			"Available": func(ctx context.Context) error {
-				_, err := client.Mutex("k").Available(ctx)
-				return err
-			},
-			"AskRelease":   func(ctx context.Context) error { return client.AskRelease(ctx, "k", "why") },
-			"ForceRelease": func(ctx context.Context) error { return client.ForceRelease(ctx, "k", "h", "why") },
-		} {
-			began := time.Now()
-			if err := ask(after(t, time.Second)); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != time.Second {
-				t.Errorf("%s: got %v after %v, want that its time is over after 1s", what, err, time.Since(began))
+	for what, ask := range map[string]func(context.Context, *pawl.Client) error{
+		"Inspect": func(ctx context.Context, client *pawl.Client) error {
+			_, err := client.Inspect(ctx, "k")
+			return err
+		},
+		"List": func(ctx context.Context, client *pawl.Client) (last error) {
+			for _, err := range client.List(ctx, "") {
+				last = err
 			}
-		}
-	})
+			return last
+		},
+		"Available": func(ctx context.Context, client *pawl.Client) error {
+			_, err := client.Mutex("k").Available(ctx)
+			return err
+		},
+		"AskRelease":   func(ctx context.Context, client *pawl.Client) error { return client.AskRelease(ctx, "k", "why") },
+		"ForceRelease": func(ctx context.Context, client *pawl.Client) error { return client.ForceRelease(ctx, "k", "h", "why") },
+	} {
+		t.Run(what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store := deaf{memory.New(nil), make(chan struct{})}
+				defer close(store.wake)
+				client := newClient(t, store, nil)
+				defer client.Close()
+
+				began := time.Now()
+				if err := ask(after(t, time.Second), client); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != time.Second {
+					t.Errorf("got %v after %v, want that its time is over after 1s", err, time.Since(began))
+				}
+			})
+		})
+	}
 }
 
 // Available says how often an attempt would succeed now.

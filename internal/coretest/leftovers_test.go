@@ -209,32 +209,34 @@ func TestAReleaseWithASlowAnswerIsRepeatedToo(t *testing.T) {
 		"a lease": func(t *testing.T, c *pawl.Client) { acquire(t, c.Mutex("k")).Release(t.Context()) },
 		"a close": func(t *testing.T, c *pawl.Client) { acquire(t, c.Mutex("k")) },
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			store := new(memory.Store)
-			other := newClient(t, memory.New(store), nil)
-			defer other.Close()
-			var attempts, ghosts atomic.Int32
-			b := &backendtest.Faulty{Backend: memory.New(store), After: backendtest.Sleep(1500*time.Millisecond, backendtest.Release)}
-			b.OnAcquire = detached(func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-				if attempts.Add(1) > 1 {
-					return b.Backend.Acquire(ctx, c)
-				}
-				time.AfterFunc(4500*time.Millisecond, func() {
-					acquire(t, other.Mutex("k")).Release(t.Context()) // the store forgets the first claim
-					if _, err := b.Backend.Acquire(ctx, c); err == nil {
-						ghosts.Add(1)
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store := new(memory.Store)
+				other := newClient(t, memory.New(store), nil)
+				defer other.Close()
+				var attempts, ghosts atomic.Int32
+				b := &backendtest.Faulty{Backend: memory.New(store), After: backendtest.Sleep(1500*time.Millisecond, backendtest.Release)}
+				b.OnAcquire = detached(func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+					if attempts.Add(1) > 1 {
+						return b.Backend.Acquire(ctx, c)
 					}
+					time.AfterFunc(4500*time.Millisecond, func() {
+						acquire(t, other.Mutex("k")).Release(t.Context()) // the store forgets the first claim
+						if _, err := b.Backend.Acquire(ctx, c); err == nil {
+							ghosts.Add(1)
+						}
+					})
+					time.Sleep(4 * time.Second)
+					return driver.Grant{}, errDown
 				})
-				time.Sleep(4 * time.Second)
-				return driver.Grant{}, errDown
+				c := newClient(t, b, &pawl.Options{TTL: time.Minute}) // an attempt has 5 s
+				giveUp(t, c)
+				c.Close()
+				time.Sleep(5 * time.Second)
+				if st, err := other.Inspect(t.Context(), "k"); ghosts.Load() != 1 || err != nil || len(st.Holders) > 0 {
+					t.Errorf("got %d late grants, %d holders and %v, want one grant that is withdrawn", ghosts.Load(), len(st.Holders), err)
+				}
 			})
-			c := newClient(t, b, &pawl.Options{TTL: time.Minute}) // an attempt has 5 s
-			giveUp(t, c)
-			c.Close()
-			time.Sleep(5 * time.Second)
-			if st, err := other.Inspect(t.Context(), "k"); ghosts.Load() != 1 || err != nil || len(st.Holders) > 0 {
-				t.Errorf("%s: got %d late grants, %d holders and %v, want one grant that is withdrawn", name, ghosts.Load(), len(st.Holders), err)
-			}
 		})
 	}
 }

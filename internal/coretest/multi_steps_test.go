@@ -69,26 +69,36 @@ func TestAMultiTriesNoKeyAfterALoss(t *testing.T) {
 
 // No timer fires during this acquire, so only the clock shows that a lease has expired.
 func TestAMultiFindsAnExpiryAfterASuspension(t *testing.T) {
-	for short, want := range map[string]string{"a": "abc", "b": "abcd"} {
-		synctest.Test(t, func(t *testing.T) {
-			clock, tried := new(offset), ""
-			suspend := func(_ context.Context, key string) {
-				if tried += key; key == "c" {
-					synctest.Wait()
-					clock.sleep(time.Minute)
+	for _, test := range []struct {
+		name  string
+		short string   // the key whose lease expires during the suspension
+		want  []string // the keys that are tried
+	}{
+		{"the first lease expires", "a", []string{"a", "b", "c"}},
+		{"the second lease expires", "b", []string{"a", "b", "c", "d"}},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				clock := new(offset)
+				var tried []string
+				suspend := func(_ context.Context, key string) {
+					if tried = append(tried, key); key == "c" {
+						synctest.Wait()
+						clock.sleep(time.Minute)
+					}
 				}
-			}
-			c := newClient(t, memory.New(nil), &pawl.Options{TTL: time.Hour, Clock: clock, Observer: &pawl.Observer{Acquiring: suspend}})
-			defer c.Close()
-			locks := []*pawl.Lock{c.With(pawl.Options{TTL: time.Minute}).Mutex(short)}
-			for _, key := range []string{"a", "b", "c", "d"} {
-				if key != short {
-					locks = append(locks, c.Mutex(key))
+				c := newClient(t, memory.New(nil), &pawl.Options{TTL: time.Hour, Clock: clock, Observer: &pawl.Observer{Acquiring: suspend}})
+				defer c.Close()
+				locks := []*pawl.Lock{c.With(pawl.Options{TTL: time.Minute}).Mutex(test.short)}
+				for _, key := range []string{"a", "b", "c", "d"} {
+					if key != test.short {
+						locks = append(locks, c.Mutex(key))
+					}
 				}
-			}
-			if _, err := c.Multi(locks...).TryAcquire(t.Context()); !errors.Is(err, pawl.ErrLost) || tried != want {
-				t.Errorf("got %v after the keys %q, want ErrLost after %q", err, tried, want)
-			}
+				if _, err := c.Multi(locks...).TryAcquire(t.Context()); !errors.Is(err, pawl.ErrLost) || !slices.Equal(tried, test.want) {
+					t.Errorf("got %v after the keys %q, want ErrLost after %q", err, tried, test.want)
+				}
+			})
 		})
 	}
 }

@@ -318,14 +318,16 @@ func TestAMultiOfWhatCanNotBeHeldTogether(t *testing.T) {
 		"a key twice":    c.Multi(c.ReadLock("x"), c.Mutex("y"), c.Mutex("x")),
 		"another client": c.Multi(c.Mutex("x"), other.Mutex("y")),
 	} {
-		_, err := m.Acquire(t.Context())
-		if !errors.Is(err, pawl.ErrInvalid) || !strings.Contains(err.Error(), "Multi") {
-			t.Errorf("%s: got %v, want ErrInvalid of Multi", name, err)
-		}
-		wantOneError(t, err, "acquire")
-		if _, again := m.TryAcquire(t.Context()); again == nil || again.Error() != err.Error() {
-			t.Errorf("%s: TryAcquire got %v, want %v", name, again, err)
-		}
+		t.Run(name, func(t *testing.T) {
+			_, err := m.Acquire(t.Context())
+			if !errors.Is(err, pawl.ErrInvalid) || !strings.Contains(err.Error(), "Multi") {
+				t.Errorf("got %v, want ErrInvalid of Multi", err)
+			}
+			wantOneError(t, err, "acquire")
+			if _, again := m.TryAcquire(t.Context()); again == nil || again.Error() != err.Error() {
+				t.Errorf("TryAcquire got %v, want %v", again, err)
+			}
+		})
 	}
 	c.Close()
 	other.Close()

@@ -25,50 +25,55 @@ func TestOptionsThatCanNotBeHonouredAreNamed(t *testing.T) {
 	const longest = math.MaxInt64
 	day := 24 * time.Hour
 	for _, tt := range []struct {
+		name  string
 		opts  pawl.Options
 		field string
 	}{
-		{pawl.Options{TTL: -1}, "TTL"},
-		{pawl.Options{TTL: 1}, "TTL"},
-		{pawl.Options{TTL: 10*time.Millisecond - 1}, "TTL"},
-		{pawl.Options{TTL: 366 * day}, "TTL"},
-		{pawl.Options{TTL: longest}, "TTL"},
-		{pawl.Options{RenewEvery: 1}, "RenewEvery"},
-		{pawl.Options{RenewEvery: 15*time.Second + 1}, "RenewEvery"},
-		{pawl.Options{RenewEvery: 30 * time.Second}, "RenewEvery"},
-		{pawl.Options{RenewEvery: longest}, "RenewEvery"},
-		{pawl.Options{TTL: time.Second, RenewEvery: time.Second}, "RenewEvery"},
-		{pawl.Options{Wait: -1}, "Wait"},
-		{pawl.Options{Drift: -0.01}, "Drift"},
-		{pawl.Options{Drift: 0.5}, "Drift"},
-		{pawl.Options{Drift: math.NaN()}, "Drift"},
-		{pawl.Options{Drift: math.Inf(1)}, "Drift"},
-		{pawl.Options{Grace: -1}, "Grace"},
-		{pawl.Options{Grace: 365 * day}, "Grace"},
-		{pawl.Options{Grace: longest}, "Grace"},
-		{pawl.Options{MinHold: -1}, "MinHold"},
-		{pawl.Options{MinHold: longest}, "MinHold"},
-		{pawl.Options{MinHold: 2 * time.Hour, MaxHold: time.Hour}, "MinHold"},
-		{pawl.Options{MaxHold: -1}, "MaxHold"},
-		{pawl.Options{MaxHold: 1}, "MaxHold"},
-		{pawl.Options{Label: "a\nb"}, "Label"},
-		{pawl.Options{Label: "a\x00b"}, "Label"},
-		{pawl.Options{Label: "\xff"}, "Label"},
-		{pawl.Options{Label: strings.Repeat("x", driver.MaxLabel+1)}, "Label"},
+		{"negative TTL", pawl.Options{TTL: -1}, "TTL"},
+		{"TTL of a nanosecond", pawl.Options{TTL: 1}, "TTL"},
+		{"TTL just below the minimum", pawl.Options{TTL: 10*time.Millisecond - 1}, "TTL"},
+		{"TTL over a year", pawl.Options{TTL: 366 * day}, "TTL"},
+		{"largest TTL", pawl.Options{TTL: longest}, "TTL"},
+		{"RenewEvery of a nanosecond", pawl.Options{RenewEvery: 1}, "RenewEvery"},
+		{"RenewEvery just over half of the default TTL", pawl.Options{RenewEvery: 15*time.Second + 1}, "RenewEvery"},
+		{"RenewEvery equals the default TTL", pawl.Options{RenewEvery: 30 * time.Second}, "RenewEvery"},
+		{"largest RenewEvery", pawl.Options{RenewEvery: longest}, "RenewEvery"},
+		{"RenewEvery equals the TTL", pawl.Options{TTL: time.Second, RenewEvery: time.Second}, "RenewEvery"},
+		{"negative Wait", pawl.Options{Wait: -1}, "Wait"},
+		{"negative Drift", pawl.Options{Drift: -0.01}, "Drift"},
+		{"Drift of a half", pawl.Options{Drift: 0.5}, "Drift"},
+		{"Drift is NaN", pawl.Options{Drift: math.NaN()}, "Drift"},
+		{"infinite Drift", pawl.Options{Drift: math.Inf(1)}, "Drift"},
+		{"negative Grace", pawl.Options{Grace: -1}, "Grace"},
+		{"Grace of a year", pawl.Options{Grace: 365 * day}, "Grace"},
+		{"largest Grace", pawl.Options{Grace: longest}, "Grace"},
+		{"negative MinHold", pawl.Options{MinHold: -1}, "MinHold"},
+		{"largest MinHold", pawl.Options{MinHold: longest}, "MinHold"},
+		{"MinHold over MaxHold", pawl.Options{MinHold: 2 * time.Hour, MaxHold: time.Hour}, "MinHold"},
+		{"negative MaxHold", pawl.Options{MaxHold: -1}, "MaxHold"},
+		{"MaxHold of a nanosecond", pawl.Options{MaxHold: 1}, "MaxHold"},
+		{"newline in Label", pawl.Options{Label: "a\nb"}, "Label"},
+		{"NUL in Label", pawl.Options{Label: "a\x00b"}, "Label"},
+		{"invalid UTF-8 in Label", pawl.Options{Label: "\xff"}, "Label"},
+		{"Label too long", pawl.Options{Label: strings.Repeat("x", driver.MaxLabel+1)}, "Label"},
 	} {
-		c, err := pawl.New(memory.New(nil), &tt.opts)
-		var field *pawl.FieldError
-		if c != nil || !errors.Is(err, pawl.ErrInvalid) || !errors.As(err, &field) || field.Field != tt.field {
-			t.Errorf("%+v: got %v, want a FieldError that names %s", tt.opts, err, tt.field)
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			c, err := pawl.New(memory.New(nil), &tt.opts)
+			var field *pawl.FieldError
+			if c != nil || !errors.Is(err, pawl.ErrInvalid) || !errors.As(err, &field) || field.Field != tt.field {
+				t.Errorf("got %v, want a FieldError that names %s", err, tt.field)
+			}
+		})
 	}
-	for _, opts := range []pawl.Options{ // that contradict each other
-		{TTL: 7 * time.Second, RenewEvery: 5 * time.Second},
-		{MinHold: 7 * time.Second, MaxHold: 5 * time.Second},
+	for name, opts := range map[string]pawl.Options{
+		"RenewEvery contradicts TTL":  {TTL: 7 * time.Second, RenewEvery: 5 * time.Second},
+		"MinHold contradicts MaxHold": {MinHold: 7 * time.Second, MaxHold: 5 * time.Second},
 	} {
-		if _, err := pawl.New(memory.New(nil), &opts); err == nil || !strings.Contains(err.Error(), "7s") || !strings.Contains(err.Error(), "5s") {
-			t.Errorf("%+v: got %v, want an error that tells both values", opts, err)
-		}
+		t.Run(name, func(t *testing.T) {
+			if _, err := pawl.New(memory.New(nil), &opts); err == nil || !strings.Contains(err.Error(), "7s") || !strings.Contains(err.Error(), "5s") {
+				t.Errorf("got %v, want an error that tells both values", err)
+			}
+		})
 	}
 	if _, err := pawl.New(nil, nil); !errors.Is(err, pawl.ErrInvalid) {
 		t.Errorf("no backend: got %v, want ErrInvalid", err)
@@ -81,24 +86,27 @@ func TestTheStoreLimitsTheTTL(t *testing.T) {
 	brief := driver.Traits{Name: "brief", MaxTTL: 15 * time.Second}
 	endless := driver.Traits{Name: "endless"}
 	for _, tt := range []struct {
+		name   string
 		traits driver.Traits
 		opts   pawl.Options
 		ok     bool
 	}{
-		{coarse, pawl.Options{}, true}, // the default is what the store needs
-		{coarse, pawl.Options{TTL: 10 * time.Second}, false},
-		{coarse, pawl.Options{TTL: time.Hour}, true},
-		{coarse, pawl.Options{TTL: time.Hour, Grace: 1}, false},
-		{coarse, pawl.Options{MinHold: 2 * time.Hour}, false},
-		{brief, pawl.Options{}, true}, // and what it can keep
-		{brief, pawl.Options{TTL: 30 * time.Second}, false},
-		{endless, pawl.Options{}, true},
-		{endless, pawl.Options{TTL: math.MaxInt64}, false},
-		{endless, pawl.Options{TTL: math.MaxInt64 / 2, Grace: math.MaxInt64 / 2}, false},
+		{"default TTL rises to the minimum", coarse, pawl.Options{}, true},
+		{"TTL below the minimum", coarse, pawl.Options{TTL: 10 * time.Second}, false},
+		{"TTL at the maximum", coarse, pawl.Options{TTL: time.Hour}, true},
+		{"Grace exceeds the maximum", coarse, pawl.Options{TTL: time.Hour, Grace: 1}, false},
+		{"MinHold over the maximum", coarse, pawl.Options{MinHold: 2 * time.Hour}, false},
+		{"default TTL drops to the maximum", brief, pawl.Options{}, true},
+		{"TTL over the maximum", brief, pawl.Options{TTL: 30 * time.Second}, false},
+		{"default TTL without limits", endless, pawl.Options{}, true},
+		{"largest TTL without limits", endless, pawl.Options{TTL: math.MaxInt64}, false},
+		{"huge TTL and Grace without limits", endless, pawl.Options{TTL: math.MaxInt64 / 2, Grace: math.MaxInt64 / 2}, false},
 	} {
-		if _, err := pawl.New(limited{memory.New(nil), tt.traits}, &tt.opts); (err == nil) != tt.ok {
-			t.Errorf("%s, %+v: got %v, want ok %v", tt.traits.Name, tt.opts, err, tt.ok)
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			if _, err := pawl.New(limited{memory.New(nil), tt.traits}, &tt.opts); (err == nil) != tt.ok {
+				t.Errorf("got %v, want ok %v", err, tt.ok)
+			}
+		})
 	}
 }
 
@@ -116,27 +124,29 @@ func TestTheExtremesOfTheOptionsWork(t *testing.T) {
 		"longest MinHold": {MinHold: 365 * 24 * time.Hour},
 		"label":           {Label: strings.Repeat("ü/", driver.MaxLabel/3)},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newClient(t, memory.New(nil), opts)
-			defer c.Close()
-			lease := acquire(t, c.Mutex("k"))
-			for range 100 {
-				if opts != nil && opts.TTL > time.Hour {
-					time.Sleep(opts.TTL / 10)
-				} else {
-					time.Sleep(10 * time.Millisecond)
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newClient(t, memory.New(nil), opts)
+				defer c.Close()
+				lease := acquire(t, c.Mutex("k"))
+				for range 100 {
+					if opts != nil && opts.TTL > time.Hour {
+						time.Sleep(opts.TTL / 10)
+					} else {
+						time.Sleep(10 * time.Millisecond)
+					}
+					if !lease.Valid() {
+						t.Fatalf("lost: %v", lease.Check(0))
+					}
 				}
-				if !lease.Valid() {
-					t.Fatalf("%s: lost: %v", name, lease.Check(0))
+				st, err := c.Inspect(t.Context(), "k")
+				if err != nil || len(st.Holders) != 1 || st.Holders[0].ID != lease.ID() || st.Holders[0].Label == "" {
+					t.Errorf("inspect: got %+v, %v, want the one holder", st, err)
 				}
-			}
-			st, err := c.Inspect(t.Context(), "k")
-			if err != nil || len(st.Holders) != 1 || st.Holders[0].ID != lease.ID() || st.Holders[0].Label == "" {
-				t.Errorf("%s: inspect: got %+v, %v, want the one holder", name, st, err)
-			}
-			if err := lease.Release(t.Context()); err != nil {
-				t.Errorf("%s: %v", name, err)
-			}
+				if err := lease.Release(t.Context()); err != nil {
+					t.Error(err)
+				}
+			})
 		})
 	}
 }

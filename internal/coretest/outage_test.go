@@ -70,36 +70,38 @@ func TestALostAnswerIsAskedForAgain(t *testing.T) {
 		"reset":     func(context.Context) {},
 		"blackhole": func(ctx context.Context) { <-ctx.Done() },
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			var tries recorder
-			var first atomic.Uint64
-			b := &backendtest.Faulty{Backend: memory.New(nil)}
-			b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-				n := tries.note(c)
-				g, err := b.Backend.Acquire(ctx, c)
-				if n == 1 {
-					first.Store(g.Token)
-					lose(ctx)
-					return driver.Grant{}, errDown
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var tries recorder
+				var first atomic.Uint64
+				b := &backendtest.Faulty{Backend: memory.New(nil)}
+				b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+					n := tries.note(c)
+					g, err := b.Backend.Acquire(ctx, c)
+					if n == 1 {
+						first.Store(g.Token)
+						lose(ctx)
+						return driver.Grant{}, errDown
+					}
+					return g, err
 				}
-				return g, err
-			}
-			c := newClient(t, b, nil)
-			defer c.Close()
-			start := time.Now()
-			lease := acquire(t, c.Mutex("k"))
-			claims := tries.all()
-			if len(claims) != 2 || claims[0].ID != claims[1].ID {
-				t.Fatalf("%s: got %d attempts, want 2 with one ID", name, len(claims))
-			}
-			if lease.Token().Number != first.Load() {
-				t.Errorf("%s: token: got %d, want that of the first grant, %d", name, lease.Token().Number, first.Load())
-			}
-			// The blackhole costs a third of the TTL, and a pause.
-			if got := time.Since(start); got > 10*time.Second/3+30*time.Millisecond {
-				t.Errorf("%s: took %v", name, got)
-			}
-			lease.Release(t.Context())
+				c := newClient(t, b, nil)
+				defer c.Close()
+				start := time.Now()
+				lease := acquire(t, c.Mutex("k"))
+				claims := tries.all()
+				if len(claims) != 2 || claims[0].ID != claims[1].ID {
+					t.Fatalf("got %d attempts, want 2 with one ID", len(claims))
+				}
+				if lease.Token().Number != first.Load() {
+					t.Errorf("token: got %d, want that of the first grant, %d", lease.Token().Number, first.Load())
+				}
+				// The blackhole costs a third of the TTL, and a pause.
+				if got := time.Since(start); got > 10*time.Second/3+30*time.Millisecond {
+					t.Errorf("took %v", got)
+				}
+				lease.Release(t.Context())
+			})
 		})
 	}
 }
@@ -155,44 +157,46 @@ func TestAnOutageEndsAfterATTL(t *testing.T) {
 		"deaf":      func(ctx context.Context) error { <-ctx.Done(); time.Sleep(time.Minute); return errDown },
 		"lost":      func(context.Context) error { return &driver.LostError{Reason: driver.Expired} },
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			var tries recorder
-			b := down()
-			b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-				tries.note(c)
-				return driver.Grant{}, fail(ctx)
-			}
-			troubles := 0
-			c := newClient(t, b, &pawl.Options{Observer: &pawl.Observer{Trouble: func(op, _ string, _ error) {
-				if op == "acquire" {
-					troubles++
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var tries recorder
+				b := down()
+				b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+					tries.note(c)
+					return driver.Grant{}, fail(ctx)
 				}
-			}}})
-			start := time.Now()
-			_, err := c.Mutex("k").Acquire(t.Context())
-			if got := time.Since(start); got < 10*time.Second || got > 14*time.Second {
-				t.Errorf("%s: gave up after %v, want 10s and what an attempt may take", name, got)
-			}
-			if err == nil || errors.Is(err, pawl.ErrHeld) {
-				t.Errorf("%s: got %v, want trouble and not contention", name, err)
-			}
-			wantOneError(t, err, "acquire")
-			n := len(tries.all())
-			if n < 3 || n > 30 {
-				t.Errorf("%s: %d attempts in %v, want 3 to 30", name, n, time.Since(start))
-			}
-			ids := map[string]bool{}
-			for _, claim := range tries.all() {
-				ids[claim.ID] = true
-			}
-			if want := map[bool]int{true: n, false: 1}[name == "lost"]; len(ids) != want {
-				t.Errorf("%s: %d IDs in %d attempts, want %d: one that has ended is of no use", name, len(ids), n, want)
-			}
-			if troubles != n-1 {
-				t.Errorf("%s: the observer was told %d times of %d failures that were tried again", name, troubles, n-1)
-			}
-			time.Sleep(2 * time.Minute) // the claim is being withdrawn
-			c.Close()
+				troubles := 0
+				c := newClient(t, b, &pawl.Options{Observer: &pawl.Observer{Trouble: func(op, _ string, _ error) {
+					if op == "acquire" {
+						troubles++
+					}
+				}}})
+				start := time.Now()
+				_, err := c.Mutex("k").Acquire(t.Context())
+				if got := time.Since(start); got < 10*time.Second || got > 14*time.Second {
+					t.Errorf("gave up after %v, want 10s and what an attempt may take", got)
+				}
+				if err == nil || errors.Is(err, pawl.ErrHeld) {
+					t.Errorf("got %v, want trouble and not contention", err)
+				}
+				wantOneError(t, err, "acquire")
+				n := len(tries.all())
+				if n < 3 || n > 30 {
+					t.Errorf("%d attempts in %v, want 3 to 30", n, time.Since(start))
+				}
+				ids := map[string]bool{}
+				for _, claim := range tries.all() {
+					ids[claim.ID] = true
+				}
+				if want := map[bool]int{true: n, false: 1}[name == "lost"]; len(ids) != want {
+					t.Errorf("%d IDs in %d attempts, want %d: one that has ended is of no use", len(ids), n, want)
+				}
+				if troubles != n-1 {
+					t.Errorf("the observer was told %d times of %d failures that were tried again", troubles, n-1)
+				}
+				time.Sleep(2 * time.Minute) // the claim is being withdrawn
+				c.Close()
+			})
 		})
 	}
 }
@@ -275,22 +279,25 @@ func TestMistakesAreToldByField(t *testing.T) {
 	c := newClient(t, memory.New(nil), nil)
 	defer c.Close()
 	for _, tt := range []struct {
+		name  string
 		lock  *pawl.Lock
 		field string
 	}{
-		{c.Mutex(""), "Key"},
-		{c.Mutex("\xff\xfe"), "Key"},
-		{c.Mutex(string(make([]byte, driver.MaxKey+1))), "Key"},
-		{c.Semaphore("k", 0), "Capacity"},
-		{c.Semaphore("k", -1), "Capacity"},
-		{c.Semaphore("k", driver.Unlimited+1), "Capacity"},
+		{"empty key", c.Mutex(""), "Key"},
+		{"invalid UTF-8 in the key", c.Mutex("\xff\xfe"), "Key"},
+		{"key too long", c.Mutex(string(make([]byte, driver.MaxKey+1))), "Key"},
+		{"zero capacity", c.Semaphore("k", 0), "Capacity"},
+		{"negative capacity", c.Semaphore("k", -1), "Capacity"},
+		{"capacity too large", c.Semaphore("k", driver.Unlimited+1), "Capacity"},
 	} {
-		_, err := tt.lock.Acquire(t.Context())
-		var field *pawl.FieldError
-		if !errors.Is(err, pawl.ErrInvalid) || !errors.As(err, &field) || field.Field != tt.field {
-			t.Errorf("got %v, want a FieldError that names %s", err, tt.field)
-		}
-		wantOneError(t, err, "acquire")
+		t.Run(tt.name, func(t *testing.T) {
+			_, err := tt.lock.Acquire(t.Context())
+			var field *pawl.FieldError
+			if !errors.Is(err, pawl.ErrInvalid) || !errors.As(err, &field) || field.Field != tt.field {
+				t.Errorf("got %v, want a FieldError that names %s", err, tt.field)
+			}
+			wantOneError(t, err, "acquire")
+		})
 	}
 	if _, err := c.Inspect(t.Context(), ""); !errors.Is(err, pawl.ErrInvalid) {
 		t.Errorf("inspect of no key: got %v, want ErrInvalid", err)

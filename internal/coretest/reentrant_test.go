@@ -117,58 +117,70 @@ func TestARequestReachesAllWithin(t *testing.T) {
 // The outer lease must hold as much as the inner one wants. Otherwise the error names the
 // deadlock, or the inner lease gets its own claim.
 func TestWhatIsHeldHasToBeEnough(t *testing.T) {
+	for _, tt := range []struct{ outer, inner, want string }{
+		{"mutex", "mutex", "same"},
+		{"mutex", "writer", "same"},
+		{"writer", "reader", "same"},
+		{"reader", "reader", "same"},
+		{"two", "two", "same"},
+		{"two", "one", "same"},
+		{"one", "two", "own"},
+		{"two", "three", "deadlock"}, // it can never be granted beside the outer
+		{"reader", "writer", "deadlock"},
+		{"reader", "mutex", "deadlock"},
+	} {
+		t.Run(tt.inner+" in "+tt.outer, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store := new(memory.Store)
+				c := newClient(t, memory.New(store), nil)
+				defer c.Close()
+				lock := map[string]*pawl.Lock{
+					"mutex": c.Mutex("k"), "reader": c.ReadLock("k"), "writer": c.WriteLock("k"),
+					"two": c.Weighted("k", 2, 4), "one": c.Weighted("k", 1, 4), "three": c.Weighted("k", 3, 4),
+				}
+
+				outer := acquire(t, lock[tt.outer])
+				inner, err := lock[tt.inner].Reentrant().Acquire(outer.Context(t.Context()))
+				got := "own"
+				switch {
+				case errors.Is(err, pawl.ErrDeadlock):
+					got = "deadlock"
+				case err != nil:
+					got = err.Error()
+				case inner.ID() == outer.ID():
+					got = "same"
+				}
+				if got != tt.want {
+					t.Errorf("got %s, want %s", got, tt.want)
+				}
+				if inner != nil {
+					inner.Release(t.Context())
+				}
+				outer.Release(t.Context())
+				synctest.Wait()
+				wantFree(t, store, "k")
+			})
+		})
+	}
+}
+
+func TestReentryNeedsTheSameClientAndTheContextOfALiveLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		c := newClient(t, memory.New(store), nil)
 		other := newClient(t, memory.New(store), nil)
 		defer c.Close()
 		defer other.Close()
-		lock := map[string]*pawl.Lock{
-			"mutex": c.Mutex("k"), "reader": c.ReadLock("k"), "writer": c.WriteLock("k"),
-			"two": c.Weighted("k", 2, 4), "one": c.Weighted("k", 1, 4), "three": c.Weighted("k", 3, 4),
-		}
-		for _, tt := range []struct{ outer, inner, want string }{
-			{"mutex", "mutex", "same"},
-			{"mutex", "writer", "same"},
-			{"writer", "reader", "same"},
-			{"reader", "reader", "same"},
-			{"two", "two", "same"},
-			{"two", "one", "same"},
-			{"one", "two", "own"},
-			{"two", "three", "deadlock"}, // it can never be granted beside the outer
-			{"reader", "writer", "deadlock"},
-			{"reader", "mutex", "deadlock"},
-		} {
-			outer := acquire(t, lock[tt.outer])
-			inner, err := lock[tt.inner].Reentrant().Acquire(outer.Context(t.Context()))
-			got := "own"
-			switch {
-			case errors.Is(err, pawl.ErrDeadlock):
-				got = "deadlock"
-			case err != nil:
-				got = err.Error()
-			case inner.ID() == outer.ID():
-				got = "same"
-			}
-			if got != tt.want {
-				t.Errorf("%s in %s: got %s, want %s", tt.inner, tt.outer, got, tt.want)
-			}
-			if inner != nil {
-				inner.Release(t.Context())
-			}
-			outer.Release(t.Context())
-			synctest.Wait()
-			wantFree(t, store, "k")
-		}
-		outer := acquire(t, lock["mutex"])
+
+		outer := acquire(t, c.Mutex("k"))
 		if _, err := other.Mutex("k").Reentrant().TryAcquire(outer.Context(t.Context())); !errors.Is(err, pawl.ErrHeld) {
 			t.Errorf("another client within it: got %v, want ErrHeld", err)
 		}
-		if _, err := lock["mutex"].Reentrant().TryAcquire(t.Context()); !errors.Is(err, pawl.ErrHeld) {
+		if _, err := c.Mutex("k").Reentrant().TryAcquire(t.Context()); !errors.Is(err, pawl.ErrHeld) {
 			t.Errorf("without its context: got %v, want ErrHeld", err)
 		}
 		outer.Release(t.Context())
-		again := acquireIn(t, lock["mutex"].Reentrant(), outer.Context(t.Context())) // it is over: this is another hold
+		again := acquireIn(t, c.Mutex("k").Reentrant(), outer.Context(t.Context())) // it is over: this is another hold
 		if again.Token().Number <= outer.Token().Number {
 			t.Errorf("after the end of the outer: got token %d, want more than %d", again.Token().Number, outer.Token().Number)
 		}

@@ -98,30 +98,32 @@ func TestALostAnswerToAReleaseIsNoError(t *testing.T) {
 		"reset":     func(context.Context) error { return errDown },
 		"blackhole": func(ctx context.Context) error { <-ctx.Done(); return context.Cause(ctx) },
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			store := new(memory.Store)
-			other := newClient(t, memory.New(store), nil)
-			defer other.Close()
-			var next atomic.Pointer[pawl.Lease]
-			b := &backendtest.Faulty{Backend: memory.New(store)}
-			b.OnRelease = func(ctx context.Context, c driver.Claim) error {
-				err := b.Backend.Release(ctx, c)
-				if next.Load() == nil {
-					next.Store(acquire(t, other.Mutex("k")))
-					return lose(ctx)
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store := new(memory.Store)
+				other := newClient(t, memory.New(store), nil)
+				defer other.Close()
+				var next atomic.Pointer[pawl.Lease]
+				b := &backendtest.Faulty{Backend: memory.New(store)}
+				b.OnRelease = func(ctx context.Context, c driver.Claim) error {
+					err := b.Backend.Release(ctx, c)
+					if next.Load() == nil {
+						next.Store(acquire(t, other.Mutex("k")))
+						return lose(ctx)
+					}
+					return err
 				}
-				return err
-			}
-			c := newClient(t, b, nil)
-			defer c.Close()
-			lease := acquire(t, c.Mutex("k"))
-			if err := lease.Release(t.Context()); err != nil {
-				t.Errorf("%s: got %v, want nil", name, err)
-			}
-			if err := next.Load().Renew(t.Context()); err != nil {
-				t.Errorf("%s: the successor was freed by a repeated release: %v", name, err)
-			}
-			next.Load().Release(t.Context())
+				c := newClient(t, b, nil)
+				defer c.Close()
+				lease := acquire(t, c.Mutex("k"))
+				if err := lease.Release(t.Context()); err != nil {
+					t.Errorf("got %v, want nil", err)
+				}
+				if err := next.Load().Renew(t.Context()); err != nil {
+					t.Errorf("the successor was freed by a repeated release: %v", err)
+				}
+				next.Load().Release(t.Context())
+			})
 		})
 	}
 }

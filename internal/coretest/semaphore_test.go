@@ -80,9 +80,11 @@ func TestANilHandleHasNothingToRelease(t *testing.T) {
 		"MultiLease.Release": all.Release(ctx),
 		"MultiLease.Check":   all.Check(0),
 	} {
-		if !errors.Is(err, pawl.ErrInvalid) {
-			t.Errorf("%s: got %v, want ErrInvalid", name, err)
-		}
+		t.Run(name, func(t *testing.T) {
+			if !errors.Is(err, pawl.ErrInvalid) {
+				t.Errorf("got %v, want ErrInvalid", err)
+			}
+		})
 	}
 	if lease.Valid() {
 		t.Error("a nil lease is valid")

@@ -13,21 +13,24 @@ import (
 
 func TestATokenIsText(t *testing.T) {
 	for _, c := range []struct {
+		name  string
 		token pawl.Token
 		text  string
 	}{
-		{pawl.Token{Key: "deploy", Number: 1795961589956265}, "deploy:x:1795961589956265"},
-		{pawl.Token{Key: "deploy", Shared: true, Number: 1}, "deploy:s:1"},
-		{pawl.Token{Key: "a:x:7", Number: 8}, "a:x:7:x:8"},
-		{pawl.Token{Key: ":", Number: 8}, "::x:8"},
-		{pawl.Token{Key: " \n%", Number: 9007199254740991}, " \n%:x:9007199254740991"},
+		{"exclusive", pawl.Token{Key: "deploy", Number: 1795961589956265}, "deploy:x:1795961589956265"},
+		{"shared", pawl.Token{Key: "deploy", Shared: true, Number: 1}, "deploy:s:1"},
+		{"key looks like a token", pawl.Token{Key: "a:x:7", Number: 8}, "a:x:7:x:8"},
+		{"key is a colon", pawl.Token{Key: ":", Number: 8}, "::x:8"},
+		{"special characters and the largest number", pawl.Token{Key: " \n%", Number: 9007199254740991}, " \n%:x:9007199254740991"},
 	} {
-		if got := c.token.String(); got != c.text {
-			t.Errorf("String of %+v: got %q, want %q", c.token, got, c.text)
-		}
-		if got, err := pawl.ParseToken(c.text); got != c.token || err != nil {
-			t.Errorf("ParseToken of %q: got %+v, %v, want %+v", c.text, got, err, c.token)
-		}
+		t.Run(c.name, func(t *testing.T) {
+			if got := c.token.String(); got != c.text {
+				t.Errorf("String of %+v: got %q, want %q", c.token, got, c.text)
+			}
+			if got, err := pawl.ParseToken(c.text); got != c.token || err != nil {
+				t.Errorf("ParseToken of %q: got %+v, %v, want %+v", c.text, got, err, c.token)
+			}
+		})
 	}
 }
 
@@ -66,12 +69,19 @@ func FuzzToken(f *testing.F) {
 func TestTokensOfOneLockHaveAnOrder(t *testing.T) {
 	a, b := pawl.Token{Key: "a", Number: 9}, pawl.Token{Key: "a", Shared: true, Number: 10}
 	for _, c := range []struct {
+		name string
 		t, u pawl.Token
 		want int
-	}{{a, b, -1}, {b, a, 1}, {a, a, 0}} {
-		if got, err := c.t.Compare(c.u); got != c.want || err != nil {
-			t.Errorf("%s compared with %s: got %d, %v, want %d", c.t, c.u, got, err, c.want)
-		}
+	}{
+		{"older", a, b, -1},
+		{"newer", b, a, 1},
+		{"equal", a, a, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if got, err := c.t.Compare(c.u); got != c.want || err != nil {
+				t.Errorf("%s compared with %s: got %d, %v, want %d", c.t, c.u, got, err, c.want)
+			}
+		})
 	}
 	if got, err := a.Compare(pawl.Token{Key: "b", Number: 10}); !errors.Is(err, pawl.ErrInvalid) {
 		t.Errorf("tokens of different locks: got %d, %v, want ErrInvalid", got, err)
@@ -80,37 +90,47 @@ func TestTokensOfOneLockHaveAnOrder(t *testing.T) {
 
 // Whatever is granted carries a token.
 func TestTheContextOfALeaseCarriesItsToken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		client, err := pawl.New(memory.New(nil), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer client.Close()
-		ctx := t.Context()
-		if got, ok := pawl.TokenFromContext(ctx); ok {
-			t.Errorf("without a lease: got %s, want none", got)
-		}
-		for _, c := range []struct {
-			lock   *pawl.Lock
-			shared bool
-		}{{client.Mutex("m"), false}, {client.ReadLock("rw"), true}, {client.WriteLock("rw"), false}, {client.Semaphore("s", 3), true}} {
-			err := c.lock.Do(ctx, func(ctx context.Context, lease *pawl.Lease) error {
-				want := pawl.Token{Key: c.lock.Key(), Shared: c.shared, Number: lease.Token().Number}
-				if err := want.Validate(); err != nil {
+	for _, c := range []struct {
+		name   string
+		lock   func(*pawl.Client, string) *pawl.Lock
+		shared bool
+	}{
+		{"mutex", (*pawl.Client).Mutex, false},
+		{"reader", (*pawl.Client).ReadLock, true},
+		{"writer", (*pawl.Client).WriteLock, false},
+		{"semaphore", func(c *pawl.Client, key string) *pawl.Lock { return c.Semaphore(key, 3) }, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				client, err := pawl.New(memory.New(nil), nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer client.Close()
+				ctx := t.Context()
+				if got, ok := pawl.TokenFromContext(ctx); ok {
+					t.Errorf("without a lease: got %s, want none", got)
+				}
+
+				lock := c.lock(client, "k")
+				err = lock.Do(ctx, func(ctx context.Context, lease *pawl.Lease) error {
+					want := pawl.Token{Key: lock.Key(), Shared: c.shared, Number: lease.Token().Number}
+					if err := want.Validate(); err != nil {
+						t.Error(err)
+					}
+					for name, ctx := range map[string]context.Context{"Do": ctx, "Context": lease.Context(t.Context())} {
+						if got, ok := pawl.TokenFromContext(ctx); got != want || !ok {
+							t.Errorf("the context of %s: got %+v, %t, want %+v", name, got, ok, want)
+						}
+					}
+					return nil
+				})
+				if err != nil {
 					t.Error(err)
 				}
-				for name, ctx := range map[string]context.Context{"Do": ctx, "Context": lease.Context(t.Context())} {
-					if got, ok := pawl.TokenFromContext(ctx); got != want || !ok {
-						t.Errorf("the context of %s: got %+v, %t, want %+v", name, got, ok, want)
-					}
-				}
-				return nil
 			})
-			if err != nil {
-				t.Error(err)
-			}
-		}
-	})
+		})
+	}
 }
 
 func TestTheInnermostTokenCounts(t *testing.T) {

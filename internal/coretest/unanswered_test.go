@@ -27,19 +27,21 @@ func TestOnlyATimeoutBlamesTheStore(t *testing.T) {
 		},
 	} {
 		for why, blames := range map[error]bool{context.Canceled: false, context.DeadlineExceeded: true} {
-			synctest.Test(t, func(t *testing.T) {
-				c := newClient(t, slowBy(time.Second), nil)
-				defer time.Sleep(time.Minute) // for the request in flight
-				defer c.Close()
-				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Millisecond)
-				defer cancel()
-				if !blames {
-					time.AfterFunc(time.Millisecond, cancel)
-				}
-				err := call(ctx, c)
-				if !errors.Is(err, why) || !errors.Is(err, workers.ErrNoAnswer) || strings.Contains(err.Error(), "in time") != blames {
-					t.Errorf("%s: got %v, want %v and ErrNoAnswer, blaming the store: %v", name, err, why, blames)
-				}
+			t.Run(name+"/"+why.Error(), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := newClient(t, slowBy(time.Second), nil)
+					defer time.Sleep(time.Minute) // for the request in flight
+					defer c.Close()
+					ctx, cancel := context.WithTimeout(t.Context(), 2*time.Millisecond)
+					defer cancel()
+					if !blames {
+						time.AfterFunc(time.Millisecond, cancel)
+					}
+					err := call(ctx, c)
+					if !errors.Is(err, why) || !errors.Is(err, workers.ErrNoAnswer) || strings.Contains(err.Error(), "in time") != blames {
+						t.Errorf("got %v, want %v and ErrNoAnswer, blaming the store: %v", err, why, blames)
+					}
+				})
 			})
 		}
 	}

@@ -3,6 +3,7 @@ package coretest_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -63,36 +64,39 @@ func TestEachOfACrowdIsToldWhoHolds(t *testing.T) {
 			limit := []time.Duration{60 * ms, 100 * ms, 110 * ms, time.Second}[i/2%4]
 			apart := []time.Duration{0, time.Microsecond}[i/8%2] // the goroutines come
 			same := i >= 16                                      // the key is held by a lease of their own client
-			synctest.Test(t, func(t *testing.T) {
-				store := new(memory.Store)
-				holder := newClient(t, memory.New(store), &pawl.Options{Label: "the holder"})
-				defer holder.Close()
-				b := &backendtest.Faulty{Backend: memory.New(store)}
-				c := newClient(t, b, &pawl.Options{Label: "the holder"})
-				defer c.Close()
-				if same {
-					holder = c
-				}
-				acquire(t, holder.Mutex("k"))
-				b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-					select {
-					case <-time.After(delay):
-						return b.Backend.Acquire(ctx, c)
-					case <-ctx.Done():
-						return driver.Grant{}, ctx.Err()
+			heldBy := map[bool]string{false: "another client", true: "the same client"}[same]
+			t.Run(fmt.Sprintf("%s/held by %s, wait %v, latency %v, arrivals %v apart", name, heldBy, limit, delay, apart), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					store := new(memory.Store)
+					holder := newClient(t, memory.New(store), &pawl.Options{Label: "the holder"})
+					defer holder.Close()
+					b := &backendtest.Faulty{Backend: memory.New(store)}
+					c := newClient(t, b, &pawl.Options{Label: "the holder"})
+					defer c.Close()
+					if same {
+						holder = c
 					}
-				}
-				var wg sync.WaitGroup
-				for n := range 20 {
-					wg.Go(func() {
-						time.Sleep(time.Duration(n%4) * apart)
-						_, err := lock(c).Acquire(after(t, limit))
-						if !errors.Is(err, pawl.ErrHeld) || !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "held by the holder") {
-							t.Errorf("%s for %v, %v apart, answers after %v, same client %v: got %v", name, limit, apart, delay, same, err)
+					acquire(t, holder.Mutex("k"))
+					b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+						select {
+						case <-time.After(delay):
+							return b.Backend.Acquire(ctx, c)
+						case <-ctx.Done():
+							return driver.Grant{}, ctx.Err()
 						}
-					})
-				}
-				wg.Wait()
+					}
+					var wg sync.WaitGroup
+					for n := range 20 {
+						wg.Go(func() {
+							time.Sleep(time.Duration(n%4) * apart)
+							_, err := lock(c).Acquire(after(t, limit))
+							if !errors.Is(err, pawl.ErrHeld) || !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "held by the holder") {
+								t.Errorf("got %v, want ErrHeld, the deadline and the holder's label", err)
+							}
+						})
+					}
+					wg.Wait()
+				})
 			})
 		}
 	}
@@ -212,29 +216,31 @@ func TestAcquireDoesNotSpin(t *testing.T) {
 		"waits":          func(ctx context.Context) error { <-ctx.Done(); return context.Cause(ctx) },
 	} {
 		for bare, answer := range map[string]error{"HeldError": &driver.HeldError{}, "ErrHeld": driver.ErrHeld} {
-			synctest.Test(t, func(t *testing.T) {
-				var attempts atomic.Int32
-				b := &backendtest.Faulty{Backend: memory.New(nil)}
-				b.OnAcquire = func(context.Context, driver.Claim) (driver.Grant, error) {
-					attempts.Add(1)
-					return driver.Grant{}, answer
-				}
-				b.OnWait = func(ctx context.Context, _ driver.Claim, _ *driver.HeldError) error { return wait(ctx) }
-				c := newClient(t, b, nil)
-				defer c.Close()
-				start := time.Now()
-				_, err := c.Mutex("k").Acquire(after(t, 20*time.Second))
-				if got := time.Since(start); got != 20*time.Second {
-					t.Errorf("%s, %s: gave up after %v, want 20s", name, bare, got)
-				}
-				if !errors.Is(err, pawl.ErrHeld) || !errors.Is(err, context.DeadlineExceeded) {
-					t.Errorf("%s, %s: got %v, want held and the deadline", name, bare, err)
-				}
-				// A lost wake-up costs a third of the TTL.
-				if n := attempts.Load(); n < 6 || n > 4000 {
-					t.Errorf("%s, %s: %d attempts in 20s, want 6 to 4000", name, bare, n)
-				}
-				time.Sleep(2 * time.Hour) // until the last Wait has come back
+			t.Run(name+"/"+bare, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					var attempts atomic.Int32
+					b := &backendtest.Faulty{Backend: memory.New(nil)}
+					b.OnAcquire = func(context.Context, driver.Claim) (driver.Grant, error) {
+						attempts.Add(1)
+						return driver.Grant{}, answer
+					}
+					b.OnWait = func(ctx context.Context, _ driver.Claim, _ *driver.HeldError) error { return wait(ctx) }
+					c := newClient(t, b, nil)
+					defer c.Close()
+					start := time.Now()
+					_, err := c.Mutex("k").Acquire(after(t, 20*time.Second))
+					if got := time.Since(start); got != 20*time.Second {
+						t.Errorf("gave up after %v, want 20s", got)
+					}
+					if !errors.Is(err, pawl.ErrHeld) || !errors.Is(err, context.DeadlineExceeded) {
+						t.Errorf("got %v, want held and the deadline", err)
+					}
+					// A lost wake-up costs a third of the TTL.
+					if n := attempts.Load(); n < 6 || n > 4000 {
+						t.Errorf("%d attempts in 20s, want 6 to 4000", n)
+					}
+					time.Sleep(2 * time.Hour) // until the last Wait has come back
+				})
 			})
 		}
 	}
@@ -300,79 +306,95 @@ func TestTryAcquireTakesWhatIsFree(t *testing.T) {
 
 // Capacity is counted, and readers and writers keep each other out.
 func TestLocksExcludeWhomTheyShould(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newClient(t, memory.New(nil), nil)
-		defer c.Close()
-		for _, tt := range []struct {
-			lock  func(key string) *pawl.Lock
-			other func(key string) *pawl.Lock
-			room  int // for how many others while one is held
-		}{
-			{c.Mutex, c.Mutex, 0},
-			{c.Mutex, c.ReadLock, 0},
-			{c.WriteLock, c.WriteLock, 0},
-			{c.WriteLock, c.ReadLock, 0},
-			{c.ReadLock, c.WriteLock, 0},
-			{c.ReadLock, c.ReadLock, 10},
-			{func(k string) *pawl.Lock { return c.Semaphore(k, 3) }, func(k string) *pawl.Lock { return c.Semaphore(k, 3) }, 2},
-			{func(k string) *pawl.Lock { return c.Semaphore(k, 1) }, func(k string) *pawl.Lock { return c.Semaphore(k, 1) }, 0},
-		} {
-			leases := []*pawl.Lease{acquire(t, tt.lock("k"))}
-			for range 10 {
-				if lease, err := tt.other("k").TryAcquire(t.Context()); err == nil {
-					leases = append(leases, lease)
+	type lockOf = func(*pawl.Client, string) *pawl.Lock
+	mutex, writer, reader := (*pawl.Client).Mutex, (*pawl.Client).WriteLock, (*pawl.Client).ReadLock
+	semaphore := func(permits int) lockOf {
+		return func(c *pawl.Client, key string) *pawl.Lock { return c.Semaphore(key, permits) }
+	}
+	for _, tt := range []struct {
+		name        string
+		lock, other lockOf
+		room        int // for how many others while one is held
+	}{
+		{"mutex excludes mutex", mutex, mutex, 0},
+		{"mutex excludes reader", mutex, reader, 0},
+		{"writer excludes writer", writer, writer, 0},
+		{"writer excludes reader", writer, reader, 0},
+		{"reader excludes writer", reader, writer, 0},
+		{"readers share", reader, reader, 10},
+		{"semaphore of three", semaphore(3), semaphore(3), 2},
+		{"semaphore of one", semaphore(1), semaphore(1), 0},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newClient(t, memory.New(nil), nil)
+				defer c.Close()
+
+				leases := []*pawl.Lease{acquire(t, tt.lock(c, "k"))}
+				for range 10 {
+					if lease, err := tt.other(c, "k").TryAcquire(t.Context()); err == nil {
+						leases = append(leases, lease)
+					}
 				}
-			}
-			if got := len(leases) - 1; got != tt.room {
-				t.Errorf("%+v beside %+v: got room for %d, want %d", tt.other("k"), tt.lock("k"), got, tt.room)
-			}
-			last := uint64(0)
-			for _, lease := range leases {
-				if lease.Token().Number <= last {
-					t.Errorf("token %d after %d, want it to rise", lease.Token().Number, last)
+				if got := len(leases) - 1; got != tt.room {
+					t.Errorf("got room for %d, want %d", got, tt.room)
 				}
-				last = lease.Token().Number
-				lease.Release(t.Context())
-			}
-		}
-	})
+				last := uint64(0)
+				for _, lease := range leases {
+					if lease.Token().Number <= last {
+						t.Errorf("token %d after %d, want it to rise", lease.Token().Number, last)
+					}
+					last = lease.Token().Number
+					lease.Release(t.Context())
+				}
+			})
+		})
+	}
 }
 
 // Another program wakes nobody when it frees the key. A waiter asks once more before its
 // time is over, also if the store is slow, and sends no more than that.
 func TestAWaiterTriesOnceMoreBeforeItsDeadline(t *testing.T) {
 	const ms = time.Millisecond
-	for _, test := range []struct{ limit, answers time.Duration }{
-		{390 * ms, 0}, {40 * ms, 0}, {390 * ms, 60 * ms}, {20 * time.Second, ms},
+	for _, test := range []struct {
+		name           string
+		limit, answers time.Duration
+	}{
+		{"short wait", 390 * ms, 0},
+		{"very short wait", 40 * ms, 0},
+		{"slow store", 390 * ms, 60 * ms},
+		{"long wait", 20 * time.Second, ms},
 	} {
-		for _, freed := range []bool{true, false} {
-			synctest.Test(t, func(t *testing.T) {
-				began, asked := time.Now(), 0
-				b := &backendtest.Faulty{Backend: memory.New(nil)}
-				b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-					asked++
-					time.Sleep(test.answers)
-					if !freed || time.Since(began) < test.answers+15*ms {
-						return driver.Grant{}, &driver.HeldError{Place: 1, Left: time.Hour}
+		for key, freed := range map[string]bool{"key is freed": true, "key stays held": false} {
+			t.Run(test.name+"/"+key, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					began, asked := time.Now(), 0
+					b := &backendtest.Faulty{Backend: memory.New(nil)}
+					b.OnAcquire = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+						asked++
+						time.Sleep(test.answers)
+						if !freed || time.Since(began) < test.answers+15*ms {
+							return driver.Grant{}, &driver.HeldError{Place: 1, Left: time.Hour}
+						}
+						return b.Backend.Acquire(ctx, c)
 					}
-					return b.Backend.Acquire(ctx, c)
-				}
-				b.OnWait = func(ctx context.Context, _ driver.Claim, _ *driver.HeldError) error {
-					<-ctx.Done()
-					return ctx.Err()
-				}
-				c := newClient(t, b, &pawl.Options{TTL: time.Minute})
-				defer c.Close()
-				lease, err := c.Mutex("k").Acquire(after(t, test.limit))
-				if took := time.Since(began); (err == nil) != freed || took > test.limit || !freed && took < test.limit {
-					t.Errorf("%v, answers after %v, freed %v: got %v after %v", test.limit, test.answers, freed, err, took)
-				}
-				if asked != 2 {
-					t.Errorf("%v, answers after %v, freed %v: got %d attempts, want 2", test.limit, test.answers, freed, asked)
-				}
-				if lease != nil {
-					lease.Release(t.Context())
-				}
+					b.OnWait = func(ctx context.Context, _ driver.Claim, _ *driver.HeldError) error {
+						<-ctx.Done()
+						return ctx.Err()
+					}
+					c := newClient(t, b, &pawl.Options{TTL: time.Minute})
+					defer c.Close()
+					lease, err := c.Mutex("k").Acquire(after(t, test.limit))
+					if took := time.Since(began); (err == nil) != freed || took > test.limit || !freed && took < test.limit {
+						t.Errorf("got %v after %v", err, took)
+					}
+					if asked != 2 {
+						t.Errorf("got %d attempts, want 2", asked)
+					}
+					if lease != nil {
+						lease.Release(t.Context())
+					}
+				})
 			})
 		}
 	}

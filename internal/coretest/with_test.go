@@ -87,10 +87,12 @@ func TestABadOptionOfWithIsToldAtTheFirstAcquire(t *testing.T) {
 			"Multi":      func() error { _, err := c.Multi(bad.Mutex("k"), c.Mutex("l")).Acquire(t.Context()); return err },
 			"Resume":     func() error { _, err := bad.Resume(t.Context(), "nothing"); return err },
 		} {
-			var e *pawl.FieldError
-			if err := acquire(); !errors.As(err, &e) || e.Field != field {
-				t.Errorf("%s, %s: got %v, want a FieldError that names it", field, name, err)
-			}
+			t.Run(field+"/"+name, func(t *testing.T) {
+				var e *pawl.FieldError
+				if err := acquire(); !errors.As(err, &e) || e.Field != field {
+					t.Errorf("got %v, want a FieldError that names it", err)
+				}
+			})
 		}
 	}
 }

@@ -41,20 +41,22 @@ func TestWhenPoolsAreCongested(t *testing.T) {
 		"no longer slow":      {main: inUse, pipelines: inUse, took: []time.Duration{slow, distant}},
 		"one slow batch":      {main: inUse, pipelines: inUse, took: []time.Duration{fast, slow}},
 	} {
-		test.main.PipelineStats = rdb.PoolStats().PipelineStats // go-redis does not export its type
-		*(*pool)(test.main.PipelineStats) = test.pipelines
-		synctest.Test(t, func(t *testing.T) {
-			c := &congestion{server: fixedPools{rdb, &test.main}}
-			for _, took := range test.took {
-				began := time.Now()
-				time.Sleep(took)
-				c.answered(began)
-			}
-			time.Sleep(test.pause)
-			got := [...]bool{c.congested(false), c.congested(true), exhausted(c.server)}
-			if want := [...]bool{test.alone, test.batch, test.exhausted}; got != want {
-				t.Errorf("%s: congested for one, for a batch, and exhausted: got %v, want %v", name, got, want)
-			}
+		t.Run(name, func(t *testing.T) {
+			test.main.PipelineStats = rdb.PoolStats().PipelineStats // go-redis does not export its type
+			*(*pool)(test.main.PipelineStats) = test.pipelines
+			synctest.Test(t, func(t *testing.T) {
+				c := &congestion{server: fixedPools{rdb, &test.main}}
+				for _, took := range test.took {
+					began := time.Now()
+					time.Sleep(took)
+					c.answered(began)
+				}
+				time.Sleep(test.pause)
+				got := [...]bool{c.congested(false), c.congested(true), exhausted(c.server)}
+				if want := [...]bool{test.alone, test.batch, test.exhausted}; got != want {
+					t.Errorf("congested for one, for a batch, and exhausted: got %v, want %v", got, want)
+				}
+			})
 		})
 	}
 }

@@ -32,26 +32,28 @@ func TestSlowStepsDoNotAddUpBeyondTheDeadline(t *testing.T) {
 			return goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: []string{"127.0.0.1:1"}, Dialer: dial})
 		},
 	} {
-		for _, replicas := range []int{0, 1} {
-			synctest.Test(t, func(t *testing.T) {
-				defer time.Sleep(time.Hour) // for the timeouts of go-redis
-				rdb := connect()
-				defer rdb.Close()
-				b, err := redis.New(adapter.NewNode(rdb), &redis.Options{Durability: redis.Durability{Replicas: replicas}})
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer b.Close()
-				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-				defer cancel()
-				began := time.Now()
-				_, err = b.Acquire(ctx, driver.Claim{Key: "k", ID: driver.NewIdentity("host:1").Next(), Weight: 1, Capacity: 1, TTL: time.Minute})
-				if took := time.Since(began); err == nil || took != time.Second {
-					t.Errorf("%s, %d replicas: got %v after %v, want an error after 1s", name, replicas, err, took)
-				}
-				if c, ok := rdb.(*goredis.Client); ok && c.Options().ContextTimeoutEnabled {
-					t.Error("the options of the user's client have changed")
-				}
+		for durability, replicas := range map[string]int{"no durability": 0, "one replica": 1} {
+			t.Run(name+"/"+durability, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					defer time.Sleep(time.Hour) // for the timeouts of go-redis
+					rdb := connect()
+					defer rdb.Close()
+					b, err := redis.New(adapter.NewNode(rdb), &redis.Options{Durability: redis.Durability{Replicas: replicas}})
+					if err != nil {
+						t.Fatal(err)
+					}
+					defer b.Close()
+					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+					defer cancel()
+					began := time.Now()
+					_, err = b.Acquire(ctx, driver.Claim{Key: "k", ID: driver.NewIdentity("host:1").Next(), Weight: 1, Capacity: 1, TTL: time.Minute})
+					if took := time.Since(began); err == nil || took != time.Second {
+						t.Errorf("got %v after %v, want an error after 1s", err, took)
+					}
+					if c, ok := rdb.(*goredis.Client); ok && c.Options().ContextTimeoutEnabled {
+						t.Error("the options of the user's client have changed")
+					}
+				})
 			})
 		}
 	}

@@ -48,19 +48,24 @@ func TestAFractionalTTLIsRoundedUp(t *testing.T) {
 	rdb := dialMiniredis(t, m.Dial)
 	c := &client{Backend: adapter.New(rdb), rdb: rdb, ids: driver.NewIdentity("me")}
 	t.Cleanup(func() { c.Close() })
-	for _, test := range []struct{ ttl, want time.Duration }{
-		{time.Second, time.Second},
-		{time.Second + 1, time.Second + time.Millisecond},
-		{1500*time.Millisecond + 500*time.Microsecond, 1501 * time.Millisecond},
-		{10*time.Second - 1, 10 * time.Second},
+	for _, test := range []struct {
+		name      string
+		ttl, want time.Duration
+	}{
+		{"whole milliseconds", time.Second, time.Second},
+		{"a nanosecond over", time.Second + 1, time.Second + time.Millisecond},
+		{"half a millisecond over", 1500*time.Millisecond + 500*time.Microsecond, 1501 * time.Millisecond},
+		{"a nanosecond under", 10*time.Second - 1, 10 * time.Second},
 	} {
-		claim := c.mutex("k")
-		claim.TTL = test.ttl
-		claim = c.must(t, claim)
-		if got := m.TTL(keyOf("lock")); got != test.want || claim.Grant.TTL != test.want {
-			t.Errorf("a TTL of %v: the key ends after %v, and the grant says %v, want %v", test.ttl, got, claim.Grant.TTL, test.want)
-		}
-		c.release(t, claim)
+		t.Run(test.name, func(t *testing.T) {
+			claim := c.mutex("k")
+			claim.TTL = test.ttl
+			claim = c.must(t, claim)
+			if got := m.TTL(keyOf("lock")); got != test.want || claim.Grant.TTL != test.want {
+				t.Errorf("a TTL of %v: the key ends after %v, and the grant says %v, want %v", test.ttl, got, claim.Grant.TTL, test.want)
+			}
+			c.release(t, claim)
+		})
 	}
 }
 

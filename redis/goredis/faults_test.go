@@ -34,13 +34,15 @@ func TestCallsToAFrozenClusterReturnAtTheDeadline(t *testing.T) {
 		"Acquire": func(ctx context.Context) error { _, err := c.Acquire(ctx, c.mutex("k")); return err },
 		"Release": func(ctx context.Context) error { return c.Release(ctx, held) },
 	} {
-		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-		began := time.Now()
-		err := call(ctx)
-		cancel()
-		if took := time.Since(began); took > patience/2 || err == nil {
-			t.Errorf("%s: got %v after %v, want an error after 100ms", name, err, took)
-		}
+		t.Run(name, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			began := time.Now()
+			err := call(ctx)
+			cancel()
+			if took := time.Since(began); took > patience/2 || err == nil {
+				t.Errorf("got %v after %v, want an error after 100ms", err, took)
+			}
+		})
 	}
 }
 

@@ -95,24 +95,26 @@ func TestDoTellsThatAnotherProgramTookTheLock(t *testing.T) {
 				locks["semaphore"] = c.Semaphore("k", 2)
 			}
 			for name, lock := range locks {
-				err := lock.Do(t.Context(), func(context.Context, *pawl.Lease) error {
-					for _, s := range test.servers {
-						polltest.Until(t, "a server that is late has granted too", func() bool { return s.Do("GET", "lock:k") != nil })
-						for _, command := range taken.taken {
-							s.Do(command...)
+				t.Run(test.name+"/"+name+"/"+taken.how, func(t *testing.T) {
+					err := lock.Do(t.Context(), func(context.Context, *pawl.Lease) error {
+						for _, s := range test.servers {
+							polltest.Until(t, "a server that is late has granted too", func() bool { return s.Do("GET", "lock:k") != nil })
+							for _, command := range taken.taken {
+								s.Do(command...)
+							}
 						}
+						return nil
+					})
+					if !errors.Is(err, pawl.ErrLost) {
+						t.Errorf("Do: got %v, want ErrLost", err)
 					}
-					return nil
+					for _, s := range test.servers {
+						if got := s.Do("GET", "lock:k"); got != taken.want {
+							t.Errorf("the key after that: got %v, want %v", got, taken.want)
+						}
+						s.Do("DEL", "lock:k")
+					}
 				})
-				if !errors.Is(err, pawl.ErrLost) {
-					t.Errorf("%s, %s, %s: Do: got %v, want ErrLost", test.name, name, taken.how, err)
-				}
-				for _, s := range test.servers {
-					if got := s.Do("GET", "lock:k"); got != taken.want {
-						t.Errorf("%s, %s, %s: the key after that: got %v, want %v", test.name, name, taken.how, got, taken.want)
-					}
-					s.Do("DEL", "lock:k")
-				}
 			}
 		}
 	}
@@ -130,14 +132,16 @@ func TestAForeignHolderIsWaitedFor(t *testing.T) {
 		},
 		"expires": func() { s.Do("SET", "lock:x", "me", "PX", "100") },
 	} {
-		end()
-		claim := c.mutex("x")
-		g, err := c.lock(ctx, claim)
-		if err != nil {
-			t.Errorf("%s: got %v, want a grant", name, err)
-		}
-		claim.Grant = g
-		c.release(t, claim)
+		t.Run(name, func(t *testing.T) {
+			end()
+			claim := c.mutex("x")
+			g, err := c.lock(ctx, claim)
+			if err != nil {
+				t.Errorf("got %v, want a grant", err)
+			}
+			claim.Grant = g
+			c.release(t, claim)
+		})
 	}
 }
 

@@ -11,33 +11,38 @@ import (
 )
 
 func TestOnlyAClusterGetsALargePool(t *testing.T) {
-	for raw, want := range map[string]int{
-		"redis://127.0.0.1:1":                              4,
-		"redis+sentinel://127.0.0.1:1/m":                   4,
-		"redis+cluster://127.0.0.1:1":                      64,
-		"rediss+cluster://127.0.0.1:1":                     64,
-		"redis+cluster://127.0.0.1:1?pool_size=4":          4,
-		"redis+cluster://127.0.0.1:1?pool_size=200":        200,
-		"redis+cluster://127.0.0.1:1?max_active_conns=10":  10,
-		"redis+cluster://127.0.0.1:1?max_active_conns=200": 64,
+	for _, test := range []struct {
+		name, url string
+		want      int
+	}{
+		{"one server", "redis://127.0.0.1:1", 4},
+		{"Sentinel", "redis+sentinel://127.0.0.1:1/m", 4},
+		{"cluster", "redis+cluster://127.0.0.1:1", 64},
+		{"cluster with TLS", "rediss+cluster://127.0.0.1:1", 64},
+		{"smaller pool_size", "redis+cluster://127.0.0.1:1?pool_size=4", 4},
+		{"larger pool_size", "redis+cluster://127.0.0.1:1?pool_size=200", 200},
+		{"low max_active_conns", "redis+cluster://127.0.0.1:1?max_active_conns=10", 10},
+		{"high max_active_conns", "redis+cluster://127.0.0.1:1?max_active_conns=200", 64},
 	} {
-		u, err := storeurl.Parse(raw, adapter.Opener())
-		if err != nil {
-			t.Fatal(err)
-		}
-		rdb, err := opening.Client[goredis.UniversalClient](adapter.Opener(), u)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var got int
-		switch rdb := rdb.(type) {
-		case *goredis.Client:
-			got = rdb.Options().PoolSize
-		case *goredis.ClusterClient:
-			got = rdb.Options().PoolSize
-		}
-		if rdb.Close(); got != want {
-			t.Errorf("%s: got a pool of %d, want %d", raw, got, want)
-		}
+		t.Run(test.name, func(t *testing.T) {
+			u, err := storeurl.Parse(test.url, adapter.Opener())
+			if err != nil {
+				t.Fatal(err)
+			}
+			rdb, err := opening.Client[goredis.UniversalClient](adapter.Opener(), u)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var got int
+			switch rdb := rdb.(type) {
+			case *goredis.Client:
+				got = rdb.Options().PoolSize
+			case *goredis.ClusterClient:
+				got = rdb.Options().PoolSize
+			}
+			if rdb.Close(); got != test.want {
+				t.Errorf("got a pool of %d, want %d", got, test.want)
+			}
+		})
 	}
 }

@@ -35,16 +35,26 @@ func (c *slowCluster) ReloadState(context.Context) { c.reloads.Add(1) }
 func TestAHangingRequestReloadsTheMapOfTheCluster(t *testing.T) {
 	rdb := goredis.NewClusterClient(&goredis.ClusterOptions{Dialer: func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }})
 	defer rdb.Close()
-	for delay, want := range map[time.Duration]int64{0: 0, 1900 * time.Millisecond: 0, 4500 * time.Millisecond: 3} {
-		synctest.Test(t, func(t *testing.T) {
-			c := &slowCluster{ClusterClient: rdb, delay: delay}
-			if _, err := pawlredis.NewNode(c).Eval(t.Context(), "return 1", []string{"k"}); err != nil {
-				t.Fatal(err)
-			}
-			time.Sleep(time.Minute)
-			if got := c.reloads.Load(); got != want {
-				t.Errorf("a response after %v: got %d reloads, want %d", delay, got, want)
-			}
+	for _, test := range []struct {
+		name  string
+		delay time.Duration
+		want  int64
+	}{
+		{"immediate response", 0, 0},
+		{"slow response", 1900 * time.Millisecond, 0},
+		{"hanging request", 4500 * time.Millisecond, 3},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := &slowCluster{ClusterClient: rdb, delay: test.delay}
+				if _, err := pawlredis.NewNode(c).Eval(t.Context(), "return 1", []string{"k"}); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(time.Minute)
+				if got := c.reloads.Load(); got != test.want {
+					t.Errorf("got %d reloads, want %d", got, test.want)
+				}
+			})
 		})
 	}
 }

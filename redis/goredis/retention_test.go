@@ -79,17 +79,19 @@ func TestHowLongAReleasedIDIsRemembered(t *testing.T) {
 		"single use": {digest, ctxvalue.PromiseSingleUse(t.Context()), 10 * time.Second},
 		"quorum":     {"~1", t.Context(), 24 * time.Hour},
 	} {
-		claim := c.mutex(key)
-		claim.ID += test.tail
-		if err := c.Release(test.ctx, c.must(t, claim)); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := c.Acquire(t.Context(), claim); !errors.Is(err, driver.ErrLost) {
-			t.Errorf("%s: a late copy: got %v, want ErrLost", key, err)
-		}
-		if got := m.TTL("pawl.fence:{lock:" + key + "}"); got != test.want {
-			t.Errorf("%s: got %v, want %v", key, got, test.want)
-		}
+		t.Run(key, func(t *testing.T) {
+			claim := c.mutex(key)
+			claim.ID += test.tail
+			if err := c.Release(test.ctx, c.must(t, claim)); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := c.Acquire(t.Context(), claim); !errors.Is(err, driver.ErrLost) {
+				t.Errorf("a late copy: got %v, want ErrLost", err)
+			}
+			if got := m.TTL("pawl.fence:{lock:" + key + "}"); got != test.want {
+				t.Errorf("got %v, want %v", got, test.want)
+			}
+		})
 	}
 }
 
@@ -121,20 +123,26 @@ func TestReleasedKeysLeaveACluster(t *testing.T) {
 	t.Parallel()
 	rdb := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: sharedCluster(t).Addrs(), ReadTimeout: patience})
 	defer rdb.Close()
-	for _, form := range []struct{ prefix, key, fence string }{{"", "k%d", "{%s}"}, {"", "{%d}k", "%s"}, {"{app}", "k%d", "%s"}} {
-		prefix := testserver.Unique() + form.prefix
-		c := retaining(t, adapter.NewNode(rdb), prefix, redis.RetainShort)
-		for i := range 20 {
-			claim := c.mutex(fmt.Sprintf(form.key, i))
-			claim.Capacity = 1 + i%2
-			fence := "pawl.fence:" + fmt.Sprintf(form.fence, prefix+claim.Key)
-			claim = c.must(t, claim)
-			held := rdb.PTTL(t.Context(), fence).Val()
-			c.release(t, claim)
-			if left, err := rdb.PTTL(t.Context(), fence).Result(); err != nil || held < 23*time.Hour || left > 10*time.Second {
-				t.Fatalf("%s: got a life of %v, and then %v, %v, want a day, and then 10s", fence, held, left, err)
+	for _, form := range []struct{ name, prefix, key, fence string }{
+		{"no hash tag", "", "k%d", "{%s}"},
+		{"hash tag in the key", "", "{%d}k", "%s"},
+		{"hash tag in the prefix", "{app}", "k%d", "%s"},
+	} {
+		t.Run(form.name, func(t *testing.T) {
+			prefix := testserver.Unique() + form.prefix
+			c := retaining(t, adapter.NewNode(rdb), prefix, redis.RetainShort)
+			for i := range 20 {
+				claim := c.mutex(fmt.Sprintf(form.key, i))
+				claim.Capacity = 1 + i%2
+				fence := "pawl.fence:" + fmt.Sprintf(form.fence, prefix+claim.Key)
+				claim = c.must(t, claim)
+				held := rdb.PTTL(t.Context(), fence).Val()
+				c.release(t, claim)
+				if left, err := rdb.PTTL(t.Context(), fence).Result(); err != nil || held < 23*time.Hour || left > 10*time.Second {
+					t.Fatalf("%s: got a life of %v, and then %v, %v, want a day, and then 10s", fence, held, left, err)
+				}
 			}
-		}
+		})
 	}
 }
 

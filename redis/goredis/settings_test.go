@@ -89,15 +89,18 @@ func guardsWhileEvicting(t *testing.T, s *testserver.Redis) {
 
 func TestDurabilityNamesWhatItLacks(t *testing.T) {
 	for _, test := range []struct {
+		name       string
 		args, word string
 		kind       error
 	}{
-		{"--rename-command WAIT other", "no WAIT", driver.ErrUnsupported},
-		{"--user default on nopass ~* &* +@all -wait", "+wait", fs.ErrPermission},
+		{"WAIT is renamed", "--rename-command WAIT other", "no WAIT", driver.ErrUnsupported},
+		{"WAIT is not permitted", "--user default on nopass ~* &* +@all -wait", "+wait", fs.ErrPermission},
 	} {
-		s := testserver.StartRedis(t, testserver.RedisOptions{Args: strings.Fields(test.args)})
-		o := &redis.Options{Durability: redis.Durability{Replicas: 1}}
-		storetest.Refused(t, nodesWith(t, []string{s.Addr}, o)[0].Backend, test.kind, test.word)
+		t.Run(test.name, func(t *testing.T) {
+			s := testserver.StartRedis(t, testserver.RedisOptions{Args: strings.Fields(test.args)})
+			o := &redis.Options{Durability: redis.Durability{Replicas: 1}}
+			storetest.Refused(t, nodesWith(t, []string{s.Addr}, o)[0].Backend, test.kind, test.word)
+		})
 	}
 }
 

@@ -84,14 +84,23 @@ func TestTwoStoresAreRefusedFromTheirAnswerUntilTheyAreOne(t *testing.T) {
 }
 
 func TestHostsAreRelatedByAnyChainOfMembers(t *testing.T) {
-	for text, want := range map[string]bool{"a,b": true, ",ab,b,c": true, "ab,b": false, "a,c,bc,ab": false, "a,": false, ",": false} {
-		var hosts []members
-		for host := range strings.SplitSeq(text, ",") {
-			hosts = append(hosts, strings.Split(host, ""))
-		}
-		if _, _, got := unrelated(hosts); got != want {
-			t.Errorf("%s: got two stores: %v, want %v", text, got, want)
-		}
+	for _, test := range []struct {
+		name      string
+		hosts     []members
+		twoStores bool
+	}{
+		{"no common member", []members{{"a"}, {"b"}}, true},
+		{"the last host is unrelated", []members{{}, {"a", "b"}, {"b"}, {"c"}}, true},
+		{"a common member", []members{{"a", "b"}, {"b"}}, false},
+		{"a chain through later hosts", []members{{"a"}, {"c"}, {"b", "c"}, {"a", "b"}}, false},
+		{"one host lists no members", []members{{"a"}, {}}, false},
+		{"no host lists members", []members{{}, {}}, false},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			if _, _, got := unrelated(test.hosts); got != test.twoStores {
+				t.Errorf("got two stores: %v, want %v", got, test.twoStores)
+			}
+		})
 	}
 }
 
@@ -114,22 +123,25 @@ func TestAHostThatLeadsToNoLocksIsNoStore(t *testing.T) {
 	const sentinel, cluster = "redis+sentinel://a/m", "redis+cluster://a"
 	const nodes = "-ERR unknown\r\n+1 a:1@2 myself,master - 0 0 1 connected"
 	for _, test := range []struct {
+		name        string
 		url, answer string
 		want        bool
 	}{
-		{sentinel, sentinelAnswer("master", "master", "1"), true},
-		{sentinel, sentinelAnswer("s_down,master", "master", "1"), false},
-		{sentinel, sentinelAnswer("master", "slave", "1"), false},
-		{sentinel, sentinelAnswer("master", "master", ""), false},
-		{sentinel, strings.Replace(sentinelAnswer("master", "master", "1"), "*0", "-NOPERM", 1), false},
-		{cluster, shardsAnswer("*2\r\n:0\r\n:9"), true},
-		{cluster, shardsAnswer("*0"), false},
-		{cluster, nodes + " 0-9\r\n", true},
-		{cluster, nodes + "\r\n", false},
+		{"healthy master", sentinel, sentinelAnswer("master", "master", "1"), true},
+		{"master is down", sentinel, sentinelAnswer("s_down,master", "master", "1"), false},
+		{"master reports that it is a replica", sentinel, sentinelAnswer("master", "slave", "1"), false},
+		{"master without a run ID", sentinel, sentinelAnswer("master", "master", ""), false},
+		{"list of sentinels is denied", sentinel, strings.Replace(sentinelAnswer("master", "master", "1"), "*0", "-NOPERM", 1), false},
+		{"shard with slots", cluster, shardsAnswer("*2\r\n:0\r\n:9"), true},
+		{"shard without slots", cluster, shardsAnswer("*0"), false},
+		{"CLUSTER NODES with slots", cluster, nodes + " 0-9\r\n", true},
+		{"CLUSTER NODES without slots", cluster, nodes + "\r\n", false},
 	} {
-		if m, err := askMembers(answering(test.answer), parsed(t, test.url)); err != nil || len(m) > 0 != test.want {
-			t.Errorf("%q: got %q, %v, want members: %v", test.answer, m, err, test.want)
-		}
+		t.Run(test.name, func(t *testing.T) {
+			if m, err := askMembers(answering(test.answer), parsed(t, test.url)); err != nil || len(m) > 0 != test.want {
+				t.Errorf("got %q, %v, want members: %v", m, err, test.want)
+			}
+		})
 	}
 }
 

@@ -21,9 +21,11 @@ func TestASuccessorNeedsAHigherEpochAndMoreSentinels(t *testing.T) {
 		{"its epoch is unknown", votes{"b": {2, 1}, silent: {1, 0}}, unknownEpoch, ""},
 		{"only a leftover responds", votes{"b": {1, 1}, silent: {2, 0}}, 0, ""},
 	} {
-		if got, found := c.votes.successor("a", c.epoch); got != c.want || found != (c.want != "") {
-			t.Errorf("%s: got %q, %v, want %q", c.name, got, found, c.want)
-		}
+		t.Run(c.name, func(t *testing.T) {
+			if got, found := c.votes.successor("a", c.epoch); got != c.want || found != (c.want != "") {
+				t.Errorf("got %q, %v, want %q", got, found, c.want)
+			}
+		})
 	}
 }
 
@@ -44,8 +46,10 @@ func TestAMasterIsAbandonedOnlyIfAMajorityNamesAnother(t *testing.T) {
 		{"the others disagree", votes{"b": {1, 1}, "c": {1, 2}, silent: {1, 0}}, false},
 		{"all are silent", votes{silent: {3, 0}}, false},
 	} {
-		if got := c.votes.abandoned("a"); got != c.want {
-			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
-		}
+		t.Run(c.name, func(t *testing.T) {
+			if got := c.votes.abandoned("a"); got != c.want {
+				t.Errorf("got %v, want %v", got, c.want)
+			}
+		})
 	}
 }
