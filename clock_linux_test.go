@@ -9,7 +9,7 @@ import (
 
 // A sleep that moves the wall clock is seen at once, and one that somebody has hidden
 // by setting it back when the kernel is asked again.
-func TestSleepMeterSeesASleep(t *testing.T) {
+func TestSleepMeterDetectsASuspend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRealClock()
 		if got := c.Slept(); got != 0 {

@@ -34,7 +34,7 @@ func TestSleepMeter(t *testing.T) {
 
 // The time of a bubble jumps, and that of the machine does not: that is no
 // sleep.
-func TestSleepMeterInABubble(t *testing.T) {
+func TestSleepMeterIgnoresVirtualTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRealClock()
 		for range 100 {

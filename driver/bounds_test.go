@@ -113,7 +113,7 @@ func TestTokensEndBeforeTheyBecomeInexact(t *testing.T) {
 	}
 }
 
-func TestKeepsBeyondAllTimeDoNotWrap(t *testing.T) {
+func TestTheLargestKeepDoesNotOverflow(t *testing.T) {
 	now := driver.Instant{Clock: time.Hour, Wall: time.Unix(1e9, 0)}
 	l, c := holding(t, "a", now)
 	c.Keep = 1<<63 - 1

@@ -58,7 +58,7 @@ func TestValidateNamesTheField(t *testing.T) {
 	}
 }
 
-func TestValidateTakesTheLimits(t *testing.T) {
+func TestValidateAcceptsBoundaryValues(t *testing.T) {
 	for name, c := range map[string]func(*driver.Claim){
 		"as it is":      func(*driver.Claim) {},
 		"no label":      func(c *driver.Claim) { c.Label = "" },
@@ -103,7 +103,7 @@ func TestExclusiveClaimsCountAsUnlimited(t *testing.T) {
 	}
 }
 
-func TestErrorsSayWhatWasThere(t *testing.T) {
+func TestErrorsMatchTheirSentinelAndNameTheirCause(t *testing.T) {
 	notice := &driver.Notice{Force: true, By: "ops", Why: "deploy"}
 	for _, test := range []struct {
 		err  error

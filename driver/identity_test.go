@@ -37,7 +37,7 @@ func TestIdentityNeverRepeatsAnID(t *testing.T) {
 	}
 }
 
-func TestParseIDTakesApartWhatIdentityMakes(t *testing.T) {
+func TestParseIDParsesGeneratedIDs(t *testing.T) {
 	for _, label := range []string{"", "host:1", "a/b", "a/b.c/", "~", "with space", "日本", strings.Repeat("x", 512)} {
 		i := driver.NewIdentity(label)
 		first, ok := driver.ParseID(i.Next())
@@ -51,7 +51,7 @@ func TestParseIDTakesApartWhatIdentityMakes(t *testing.T) {
 	}
 }
 
-func TestParseIDRefusesWhatIsNotOurs(t *testing.T) {
+func TestParseIDRejectsForeignIDs(t *testing.T) {
 	nonce := strings.Repeat("0f", 16)
 	for _, s := range []string{
 		"", "/", ".", "me", "42", nonce, nonce + ".1", // no label's slash

@@ -13,7 +13,7 @@ import (
 
 // However many want the key at once, each gets it, and soon: split votes do not
 // go on for ever, and whoever waits is woken.
-func TestACrowdIsServed(t *testing.T) {
+func TestEveryWaiterIsServedUnderContention(t *testing.T) {
 	for _, crowd := range []int{2, 10, 50} {
 		t.Run(fmt.Sprint(crowd), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

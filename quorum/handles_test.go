@@ -13,7 +13,7 @@ import (
 )
 
 // A grant is all that another process needs to go on with a hold.
-func TestAnotherProcessGoesOnWithAGrant(t *testing.T) {
+func TestAnotherProcessCanResumeAGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 5)
 		p, q := c.process(t, nil), c.process(t, nil)
@@ -39,7 +39,7 @@ func TestAnotherProcessGoesOnWithAGrant(t *testing.T) {
 }
 
 // A reference works only for the claim, the token and the quorum that it is of.
-func TestAReferenceIsOfOneHoldAlone(t *testing.T) {
+func TestAReferenceIsValidOnlyForItsClaimTokenAndQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		p, q := c.process(t, nil), c.process(t, nil)
@@ -203,7 +203,7 @@ func TestAReleaseAfterADeniedRenewalFreesTheKey(t *testing.T) {
 	})
 }
 
-func TestAHolderThatHearsOfAForceFreesTheOtherNodes(t *testing.T) {
+func TestAHolderThatDetectsAForcedReleaseFreesTheOtherNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		p, rival := c.process(t, nil), c.process(t, nil)

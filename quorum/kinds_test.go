@@ -12,7 +12,7 @@ import (
 
 // A NoMajorityError matches a node's error only if the nodes with that error would have completed a
 // majority. A silent node may be slow or frozen, and one of the two assumptions has to fit.
-func TestNoMajorityHasTheKindOfTheNodesThatWouldCompleteIt(t *testing.T) {
+func TestNoMajorityErrorMatchesTheErrorThatPreventedTheMajority(t *testing.T) {
 	for _, kind := range []error{fs.ErrPermission, retry.ErrEnding, retry.ErrPassing} {
 		granted := quorum.Vote{Said: "yes"}
 		silent := quorum.Vote{Said: "silent"}
@@ -43,7 +43,7 @@ func TestNoMajorityHasTheKindOfTheNodesThatWouldCompleteIt(t *testing.T) {
 	}
 }
 
-func TestAnOverdueNodeIsToldInWords(t *testing.T) {
+func TestNoMajorityErrorSaysThatANodeTimedOut(t *testing.T) {
 	err := &quorum.NoMajorityError{Op: "acquire", Need: 1, Why: "too few nodes responded", Votes: []quorum.Vote{{Node: "a", Said: "unknown"}}}
 	if got, want := err.Error(), "acquire: no majority: too few nodes responded, 1 of 1 nodes are needed; a: no response in time"; got != want {
 		t.Errorf("got %q, want %q", got, want)

@@ -34,7 +34,7 @@ func nodes(n int) ([]quorum.Node, []quorum.Facts) {
 }
 
 // New refuses nodes that would break the promise of a majority.
-func TestNewRefusesWhatCanBeNoQuorum(t *testing.T) {
+func TestNewRejectsAnInvalidQuorum(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		nodes int
@@ -216,7 +216,7 @@ func TestANodeWhoseClockIsSetHasNoVote(t *testing.T) {
 
 // If the clocks of all nodes are set at once by the same amount, our own clock has stood
 // still. Then the lease is lost, and the nodes vote on the next.
-func TestOurOwnClockStandingStillIsNotTheNodesFault(t *testing.T) {
+func TestAStalledLocalClockIsNotBlamedOnTheNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		p := c.process(t, nil)
@@ -234,7 +234,7 @@ func TestOurOwnClockStandingStillIsNotTheNodesFault(t *testing.T) {
 }
 
 // A clock that is a little fast or slow, or an answer that takes long, is no step.
-func TestASlowAnswerIsNoStep(t *testing.T) {
+func TestASlowResponseIsNotMistakenForAClockStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		p := c.process(t, &quorum.Options{Timeout: time.Second})
@@ -253,7 +253,7 @@ func TestASlowAnswerIsNoStep(t *testing.T) {
 }
 
 // A node whose clock is far from the others' grants, and does not vote.
-func TestANodeThatIsFarOffHasNoVoteOnNewLocks(t *testing.T) {
+func TestANodeWithASkewedClockHasNoVoteOnNewLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.servers[1].step(2 * time.Second)
@@ -271,7 +271,7 @@ func TestANodeThatIsFarOffHasNoVoteOnNewLocks(t *testing.T) {
 }
 
 // Of two clocks that disagree either may be wrong. The third tells which.
-func TestANodeVotesOnceAThirdClockBearsItOut(t *testing.T) {
+func TestANodeVotesOnceAThirdClockAgreesWithIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.servers[1].step(2 * time.Second)
@@ -367,7 +367,7 @@ func TestAnObserverIsToldOfEachFailure(t *testing.T) {
 }
 
 // Nodes that are known to have done nothing make an error that says so.
-func TestARefusalByAllIsARefusal(t *testing.T) {
+func TestARefusalByAllNodesMatchesErrRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := nodes(3)
 		for i := range n {
@@ -467,7 +467,7 @@ func TestANodeThatRefusesIsReseeded(t *testing.T) {
 }
 
 // The clients of all nodes were closed: every call says so, so that none is repeated.
-func TestNodesWhoseClientsAreClosedAreFinal(t *testing.T) {
+func TestEveryCallReturnsErrClosedIfTheNodesClientsAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := nodes(3)
 		var closed atomic.Bool

@@ -10,7 +10,7 @@ import (
 )
 
 // The force has reached two nodes of three. One of the two does not answer the release.
-func TestAReleaseTellsAForceThatOneNodeHasMissed(t *testing.T) {
+func TestAReleaseReportsAForcedReleaseThatOneNodeHasMissed(t *testing.T) {
 	for _, sick := range []health{frozen, losing, dead} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3)
@@ -35,7 +35,7 @@ func TestAReleaseTellsAForceThatOneNodeHasMissed(t *testing.T) {
 	}
 }
 
-func TestAForceIsRefusedOnlyIfNoNodeHasMadeIt(t *testing.T) {
+func TestAForcedReleaseIsRefusedOnlyIfAllNodesRefuse(t *testing.T) {
 	for _, refusing := range []int{2, 3} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3)

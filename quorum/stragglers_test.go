@@ -168,7 +168,7 @@ func TestNothingIsLeftOfACancelledAttempt(t *testing.T) {
 
 // A claim that failed because answers were lost may ask again: what its first attempt
 // has left is not taken for somebody else's.
-func TestAnAttemptIsNotInTheWayOfTheNext(t *testing.T) {
+func TestLeftoversOfAFailedAttemptDoNotBlockItsRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		p := c.process(t, &quorum.Options{Timeout: 50 * ms})
@@ -210,7 +210,7 @@ func TestAnAttemptIsNotInTheWayOfTheNext(t *testing.T) {
 }
 
 // Close waits for the releases that others need for a majority, and not for ever.
-func TestCloseWaitsForWhatIsUnderWay(t *testing.T) {
+func TestCloseWaitsABoundedTimeForReleasesInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		for _, s := range c.servers {

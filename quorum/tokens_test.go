@@ -157,7 +157,7 @@ func TestATokenThatIsNotConfirmedIsNotGiven(t *testing.T) {
 }
 
 // Through the core, with nodes that come and go, what clients saw is sound.
-func TestWhatClientsSeeIsSoundWhileNodesComeAndGo(t *testing.T) {
+func TestTheHistoryIsValidWhileNodesFailAndRecover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 5)
 		var history drivertest.History

@@ -48,7 +48,7 @@ func TestOptionsAreRefusedByName(t *testing.T) {
 	}
 }
 
-func TestErrorsSayWhetherSomethingWasDone(t *testing.T) {
+func TestErrorsDistinguishARefusalFromAnUnknownOutcome(t *testing.T) {
 	dial := &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", errors.New("connection refused"))}
 	for _, test := range []struct {
 		name string
@@ -157,7 +157,7 @@ func TestARenewalOnANewServerTakesOneRoundTrip(t *testing.T) {
 	}
 }
 
-func TestAnAnswerThatIsNoneOfOursIsAnError(t *testing.T) {
+func TestAMalformedResponseIsAnError(t *testing.T) {
 	now := int64(1_800_000_000_000_000)
 	for _, answer := range []any{
 		nil, "OK", int64(1), []any{}, []any{int64(1)}, []any{"1", now}, []any{int64(7), now},
@@ -214,7 +214,7 @@ func TestEveryRequestHasItsDeadlineOnTheServersClock(t *testing.T) {
 	})
 }
 
-func TestALateAnswerIsBelievedOnce(t *testing.T) {
+func TestARequestThatTheServerCallsLateIsRetriedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ahead := time.Duration(0)
 		calls := 0
@@ -249,7 +249,7 @@ func TestALateAnswerIsBelievedOnce(t *testing.T) {
 }
 
 // A request that went out without a deadline could be granted at any time.
-func TestWithoutTheServersTimeNothingIsAskedFor(t *testing.T) {
+func TestNoAcquireIsSentWithoutTheServersTime(t *testing.T) {
 	b := newBackend(t, &fakeNode{evalSHA: func(_ context.Context, sha string, _ []string, _ []any) (any, error) {
 		if sha != redis.ScriptSums()["rights.lua"] {
 			t.Error("a request for a grant was sent")
@@ -302,7 +302,7 @@ func TestTheClockPrefersExactReadings(t *testing.T) {
 	})
 }
 
-func TestNothingIsSentForWhoHasGivenUp(t *testing.T) {
+func TestNoRequestIsSentForACancelledContext(t *testing.T) {
 	b := newBackend(t, &fakeNode{evalSHA: func(context.Context, string, []string, []any) (any, error) {
 		t.Error("a request was sent")
 		return nil, io.EOF

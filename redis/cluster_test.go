@@ -89,7 +89,7 @@ func TestAChannelThatMovesIsFollowed(t *testing.T) {
 }
 
 // The server says MOVED where a slot was when the map was drawn.
-func TestAChannelWhoseMasterDoesNotKnowItIsAskedForElsewhere(t *testing.T) {
+func TestASubscriptionIsRetriedOnAnotherMasterAfterMOVED(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var home atomic.Value
 		home.Store("one")
@@ -111,7 +111,7 @@ func TestAChannelWhoseMasterDoesNotKnowItIsAskedForElsewhere(t *testing.T) {
 	})
 }
 
-func TestChannelsThatNobodyNeedsAreLetGoOf(t *testing.T) {
+func TestUnusedChannelsAreUnsubscribed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newShardedStage(t, time.Millisecond, func(string) (string, error) { return "one", nil })
 		done, stays := waiterFor(s.ids, "done"), waiterFor(s.ids, "stays")

@@ -83,7 +83,7 @@ func newDurable(t *testing.T, c *fakeConn, d redis.Durability) driver.Backend {
 	return b
 }
 
-func TestAGrantCountsWhenItIsWhereItHasToBe(t *testing.T) {
+func TestAGrantSucceedsOnlyOnceItIsDurable(t *testing.T) {
 	refused := serverError("NOPERM this user has no permissions to run the 'wait' command")
 	unknown := serverError("ERR unknown command 'WAITAOF', with args beginning with: '1' '0' '6000' ")
 	replicas, disk := redis.Durability{Replicas: 2}, redis.Durability{Replicas: 1, Disk: true}
@@ -130,7 +130,7 @@ func TestAGrantCountsWhenItIsWhereItHasToBe(t *testing.T) {
 
 // If the caller already holds the lock, it keeps it, but the replicas have not promised
 // it.
-func TestWhatWasHeldBeforeIsNotUndone(t *testing.T) {
+func TestADurabilityFailureDoesNotUndoAnEarlierGrant(t *testing.T) {
 	for _, test := range []string{"Renew", "Acquire"} {
 		conn := new(fakeConn)
 		b := newDurable(t, conn, redis.Durability{Replicas: 1})
@@ -149,7 +149,7 @@ func TestWhatWasHeldBeforeIsNotUndone(t *testing.T) {
 }
 
 // The caller must withdraw a grant that stays, so the error is no refusal. The next attempt says what is wrong.
-func TestAGrantThatStaysIsNotRefused(t *testing.T) {
+func TestAGrantThatCannotBeUndoneHasAnUnknownOutcome(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		waiting serverError
@@ -172,7 +172,7 @@ func TestAGrantThatStaysIsNotRefused(t *testing.T) {
 	}
 }
 
-func TestNobodyWaitsForWhatWasNotGranted(t *testing.T) {
+func TestAFailedRequestDoesNotWaitForReplicas(t *testing.T) {
 	conn := new(fakeConn)
 	b := newDurable(t, conn, redis.Durability{Replicas: 1})
 	conn.answers["acquire.lua"] = []any{int64(-2), int64(1)}
@@ -188,7 +188,7 @@ func TestNobodyWaitsForWhatWasNotGranted(t *testing.T) {
 	}
 }
 
-func TestTheWaitLeavesTimeToUndo(t *testing.T) {
+func TestTheReplicationTimeoutLeavesTimeToUndoTheGrant(t *testing.T) {
 	for _, test := range []struct {
 		name        string
 		d           redis.Durability
@@ -226,7 +226,7 @@ func TestTheWaitLeavesTimeToUndo(t *testing.T) {
 	}
 }
 
-func TestDurabilitiesAreRefusedByField(t *testing.T) {
+func TestNewNamesTheInvalidFieldOfADurability(t *testing.T) {
 	for field, d := range map[string]redis.Durability{
 		"Durability.Replicas": {Replicas: -1},
 		"Durability.Timeout":  {Replicas: 1, Timeout: -1},
@@ -241,7 +241,7 @@ func TestDurabilitiesAreRefusedByField(t *testing.T) {
 	}
 }
 
-func TestAConnectionThatCanNotBeHadRefuses(t *testing.T) {
+func TestAnAcquireIsRefusedIfNoConnectionCanBePinned(t *testing.T) {
 	for _, test := range []struct {
 		name      string
 		err, want error

@@ -11,7 +11,7 @@ import (
 )
 
 // Each trouble lasts for four TTLs.
-func TestAWaiterOutwaitsATroubleThatPasses(t *testing.T) {
+func TestAWaiterRetriesThroughTransientErrors(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		trouble error

@@ -10,7 +10,7 @@ import (
 
 const someID = "host:1/0123456789abcdef0123456789abcdef.7"
 
-func TestHolderIsForeignUnlessItIsAPair(t *testing.T) {
+func TestHolderIsForeignUnlessItsValueHasAnIDAndAToken(t *testing.T) {
 	now := time.UnixMicro(1_800_000_000_000_000)
 	for _, test := range []struct {
 		name    string
@@ -45,7 +45,7 @@ func TestHolderIsForeignUnlessItIsAPair(t *testing.T) {
 	}
 }
 
-func TestRecordSaysWhoAndHowMuch(t *testing.T) {
+func TestARecordDescribesItsHolderOrWaiter(t *testing.T) {
 	now := time.UnixMicro(1_800_000_000_000_000)
 	h := redis.ReadHolder(someID, "h 2 3 1800000005000 10000 1799999999000000 4 pawl:wake:x a label: é", now)
 	want := driver.Holder{
@@ -76,7 +76,7 @@ func FuzzHolder(f *testing.F) {
 	})
 }
 
-func TestTTLIsWhatTheFenceTells(t *testing.T) {
+func TestTTLIsDerivedFromTheExpiryOfTheFence(t *testing.T) {
 	const day = 24 * time.Hour
 	for _, test := range []struct {
 		name                  string

@@ -21,7 +21,7 @@ func meet(t *testing.T, b driver.Backend) {
 
 // A key that nobody else wants takes a short script each way. Others that are met have
 // the whole ones asked for a while.
-func TestTheShortWayIsForThoseWhoAreAlone(t *testing.T) {
+func TestTheFastPathIsUsedOnlyWithoutContention(t *testing.T) {
 	var sent []string
 	others := false
 	now := int64(1_800_000_000_000_000)
@@ -77,7 +77,7 @@ func TestTheShortWayIsForThoseWhoAreAlone(t *testing.T) {
 	cycle("take", "leave")
 }
 
-func TestOnlyAPlainMutexGoesTheShortWay(t *testing.T) {
+func TestOnlyAPlainMutexTakesTheFastPath(t *testing.T) {
 	for name, change := range map[string]func(*driver.Claim){
 		"a share":          func(c *driver.Claim) { c.Capacity = 3 },
 		"a block from 17":  func(c *driver.Claim) { c.Block, c.Floor = 16, 1_700_000_000_000_000 },
@@ -114,7 +114,7 @@ func TestOnlyAPlainMutexGoesTheShortWay(t *testing.T) {
 	}
 }
 
-func TestAShortAnswerThatIsNoneIsAnError(t *testing.T) {
+func TestAMalformedResponseOnTheFastPathIsAnError(t *testing.T) {
 	for _, answer := range []any{nil, "OK", int64(-1), []any{int64(1)}} {
 		b := newBackend(t, &fakeNode{
 			brief: func(string, []any) (any, error) { return answer, nil },

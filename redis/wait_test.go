@@ -11,7 +11,7 @@ import (
 	"github.com/pawlock/pawl/redis"
 )
 
-func TestPauseIsShortForThoseWhomNobodyCalls(t *testing.T) {
+func TestWaitersThatExpectNoNotificationPollSooner(t *testing.T) {
 	const ms, sec = time.Millisecond, time.Second
 	claim := driver.Claim{TTL: time.Minute, Queue: true}
 	holder, foreign := driver.Holder{Held: true}, driver.Holder{Held: true, Foreign: true}
@@ -50,7 +50,7 @@ func TestPauseIsShortForThoseWhomNobodyCalls(t *testing.T) {
 
 // Behind a client of pawl a waiter relies on being called. A call can be lost, the holder
 // can die, and a place in the queue ends with its TTL: none of them holds it up for long.
-func TestAWaiterThatIsNotCalledAsksInTime(t *testing.T) {
+func TestAWaiterWithoutANotificationPollsInTime(t *testing.T) {
 	for name, test := range map[string]struct{ ttl, left, want time.Duration }{
 		"a lost call":            {time.Minute, time.Minute, 5 * time.Second},
 		"a holder that dies":     {time.Minute, 2 * time.Second, 2001 * time.Millisecond},
@@ -179,7 +179,7 @@ func TestAWaiterLeavesOutTheFastPath(t *testing.T) {
 }
 
 // Nothing is kept of an attempt once it is over.
-func TestADayOfWaitingLeavesNoMoreThanAMinute(t *testing.T) {
+func TestADayOfWaitingKeepsNoMoreStateThanAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, 30*time.Millisecond)
 		c := waiter(s.ids)
@@ -205,7 +205,7 @@ func TestEverybodyPollsWhileTheSubscriptionIsDown(t *testing.T) {
 	})
 }
 
-func TestACallBeforeTheWaitIsNotLost(t *testing.T) {
+func TestANotificationBeforeTheWaitIsNotLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, 0)
 		c := waiter(s.ids)
@@ -223,7 +223,7 @@ func TestACallBeforeTheWaitIsNotLost(t *testing.T) {
 	})
 }
 
-func TestACallWhileWaitingEndsTheWait(t *testing.T) {
+func TestANotificationEndsTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, 0)
 		c := waiter(s.ids)
@@ -235,7 +235,7 @@ func TestACallWhileWaitingEndsTheWait(t *testing.T) {
 	})
 }
 
-func TestTheOneWhoIsNextPollsFaster(t *testing.T) {
+func TestTheNextWaiterPollsFaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, 0)
 		c := waiter(s.ids)

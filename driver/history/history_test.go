@@ -44,7 +44,7 @@ func (s *script) properties() []string {
 	return slices.Compact(names)
 }
 
-func TestHistoryFindsWhatIsWrong(t *testing.T) {
+func TestHistoryDetectsViolations(t *testing.T) {
 	const reader = driver.Unlimited
 	for name, test := range map[string]struct {
 		play func(*script)
@@ -185,7 +185,7 @@ func TestHistoryFindsWhatIsWrong(t *testing.T) {
 }
 
 // An overlap is described in words for people, not with the greatest number.
-func TestAnOverlapIsToldInWords(t *testing.T) {
+func TestAnOverlapHasAReadableMessage(t *testing.T) {
 	s := newScript()
 	s.hold("reader", 1, driver.Unlimited, 10, 0, 1)
 	s.hold("writer", driver.Unlimited, driver.Unlimited, 11, 2, 3)

@@ -115,7 +115,7 @@ func TestATokenIsConfirmedByAMajorityOfAll(t *testing.T) {
 }
 
 // An election that was won too late was not won.
-func TestAnElectionThatTookTooLongIsNone(t *testing.T) {
+func TestAnElectionThatIsWonTooLateFails(t *testing.T) {
 	last := ttl - ballot.Allowance(ttl)
 	for _, test := range []struct {
 		at   time.Duration
@@ -135,7 +135,7 @@ func TestAnElectionThatTookTooLongIsNone(t *testing.T) {
 
 // Renewals are counted out of all nodes: who never granted can't make up for one
 // that has lost the hold.
-func TestARenewalIsCountedOutOfAllNodes(t *testing.T) {
+func TestARenewalNeedsAMajorityOfAllNodes(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		answers []ballot.Answer // of the three that granted, of five
@@ -188,7 +188,7 @@ func TestALateGrantDoesNotKeepAnOldLeaseAlive(t *testing.T) {
 
 // Whatever is answered in whatever order, each node that may have something in
 // the end is sent a release, and none before it can be of use.
-func TestEveryNodeThatMayHaveSomethingIsReleased(t *testing.T) {
+func TestEveryNodeThatMayHaveGrantedGetsARelease(t *testing.T) {
 	for seed := range uint64(3000) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		n := 3 + 2*r.IntN(2)
@@ -250,7 +250,7 @@ func TestEveryNodeThatMayHaveSomethingIsReleased(t *testing.T) {
 }
 
 // A node that has not answered in time may still have granted.
-func TestWhoDidNotAnswerIsReleased(t *testing.T) {
+func TestANodeThatTimedOutGetsARelease(t *testing.T) {
 	a, _ := ballot.Begin(3, 0, deadline, ttl)
 	a.Acquired(0, yes(10), 0)
 	a.Acquired(1, held, 0)
@@ -264,7 +264,7 @@ func TestWhoDidNotAnswerIsReleased(t *testing.T) {
 }
 
 // A clock is judged by what it shows, and how long the answer took.
-func TestAStepIsTold(t *testing.T) {
+func TestAClockStepIsDetected(t *testing.T) {
 	base := time.UnixMicro(1_700_000_000_000_000)
 	at := func(d time.Duration) time.Time { return base.Add(d) }
 	const s = time.Second
@@ -352,7 +352,7 @@ func TestAReleaseOfALostHoldIsNoSuccess(t *testing.T) {
 }
 
 // The acquire may have arrived between the look and its late answer.
-func TestALookBeforeTheDeadlineOfAnAcquireLeavesTheDoubt(t *testing.T) {
+func TestANodeThatWasInspectedBeforeAnAcquiresDeadlineStillGetsARelease(t *testing.T) {
 	a := electedByTwo(ballot.Answer{Verdict: ballot.Unknown})
 	r, requests := a.Renew(0, 0)
 	r.Found(0, gone, requests[0], renewedAt)

@@ -96,7 +96,7 @@ func TestALateVoteSendsNoRejoinOfAnEndedOrSharedHold(t *testing.T) {
 	}
 }
 
-func TestAnswersThatMayPrecedeARejoinTellNothing(t *testing.T) {
+func TestResponsesThatMayPrecedeARejoinAreIgnored(t *testing.T) {
 	const later = renewedAt + 2*rejoinTimeout
 	for name, answer := range map[string]func(*ballot.Attempt, *ballot.Round){
 		"acquire refused": func(a *ballot.Attempt, _ *ballot.Round) { a.Acquired(0, held, later) },
@@ -122,7 +122,7 @@ func TestAnswersThatMayPrecedeARejoinTellNothing(t *testing.T) {
 	}
 }
 
-func TestOnlyASuccessOrAnUnsentRejoinEndsTheDoubt(t *testing.T) {
+func TestARejoinsOutcomeIsUnknownUnlessItSucceededOrWasNotSent(t *testing.T) {
 	for _, test := range []struct {
 		answer ballot.Answer
 		after  time.Duration

@@ -65,7 +65,7 @@ func wantErrors(t *testing.T, errs []error, n int, kind error) {
 }
 
 // The queue is longer than a TTL, so a timeout or a lease that began in it would be over.
-func TestABurstHasLimitedAttemptsUnderWay(t *testing.T) {
+func TestABurstHasLimitedAttemptsInFlight(t *testing.T) {
 	for _, c := range []struct {
 		name                string
 		trait, option, peak int
@@ -103,7 +103,7 @@ func TestABurstLimitIsSetOnlyInNew(t *testing.T) {
 	}
 }
 
-func TestABurstHoldsUpNoHolderAndNoWaiterWithAPlace(t *testing.T) {
+func TestABurstDelaysNoHolderAndNoQueuedWaiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, c := limitedClient(t, 4*time.Second, pawl.Options{Handover: 1})
 		b.TakesFor("leader", 0)
@@ -191,7 +191,7 @@ func TestABurstEndsWithItsContextOrItsClient(t *testing.T) {
 	}
 }
 
-func TestABurstKeepsItsTurnsUntilTheAnswerOrTheDeadline(t *testing.T) {
+func TestACancelledAttemptCountsAsInFlightUntilItsResponseOrDeadline(t *testing.T) {
 	for _, takes := range []time.Duration{2 * time.Second, time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
 			b, c := limitedClient(t, takes, pawl.Options{})
@@ -255,7 +255,7 @@ func TestABurstReturnsToACallerThatItHasPassedOver(t *testing.T) {
 	})
 }
 
-func TestABurstOnOneKeyLeavesTurnsForOthers(t *testing.T) {
+func TestABurstOnOneKeyDoesNotStarveOtherKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, c := limitedClient(t, 0, pawl.Options{})
 		b.TakesFor("read", 4*time.Second)
@@ -334,7 +334,7 @@ func TestABurstOfRepeatedAttemptsLetsAFreeKeyThrough(t *testing.T) {
 	})
 }
 
-func TestABurstHearsOfAnOutageAfterOneTTL(t *testing.T) {
+func TestABurstFailsAfterAnOutageOfOneTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, c := limitedClient(t, 4*time.Second, pawl.Options{})
 		down := errors.New("down")
@@ -351,7 +351,7 @@ func TestABurstHearsOfAnOutageAfterOneTTL(t *testing.T) {
 	})
 }
 
-func TestABurstOutwaitsAStoreThatNeedsTime(t *testing.T) {
+func TestABurstWaitsForAStoreThatIsRecovering(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, c := limitedClient(t, time.Second, pawl.Options{})
 		b.Fail(retry.Mark(driver.ErrRefused, retry.ErrEnding), backendtest.Acquire)
@@ -361,7 +361,7 @@ func TestABurstOutwaitsAStoreThatNeedsTime(t *testing.T) {
 }
 
 // Between its two failures the waiter is in the queue for longer than a TTL.
-func TestABurstIsNoOutage(t *testing.T) {
+func TestWaitingBehindABurstDoesNotCountAsAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, c := limitedClient(t, time.Second, pawl.Options{})
 		var failures atomic.Int32

@@ -13,7 +13,7 @@ import (
 // A process that burns its only processor for several TTLs goes on renewing, or
 // knows that it does not hold before anybody else does. This is on the real clock,
 // and the scheduler is the fault.
-func TestABusyProcessRenewsOrKnows(t *testing.T) {
+func TestABusyProcessRenewsOrDetectsTheLoss(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	store := new(memory.Store)
 	const ttl = 200 * time.Millisecond

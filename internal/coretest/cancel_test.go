@@ -16,7 +16,7 @@ import (
 
 // The moment of the grant is that of the cancellation: either is right, both or
 // none is not.
-func TestGrantedAtTheInstantOfCancellation(t *testing.T) {
+func TestAGrantThatRacesWithCancellationGivesALeaseOrAnError(t *testing.T) {
 	leases, failures := 0, 0
 	for range 200 {
 		synctest.Test(t, func(t *testing.T) {
@@ -124,7 +124,7 @@ func TestCancellingDoesNotWaitForTheStore(t *testing.T) {
 }
 
 // The context of the wait has no say once the lock is granted.
-func TestTheWaitDoesNotOwnTheHold(t *testing.T) {
+func TestCancellingTheAcquiresContextKeepsTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), nil)
 		defer c.Close()
@@ -146,7 +146,7 @@ func TestTheWaitDoesNotOwnTheHold(t *testing.T) {
 
 // A caller that cancels with a cause finds the cause in the error, beside the error of
 // package context.
-func TestTheCauseOfACancellationIsTold(t *testing.T) {
+func TestTheErrorIncludesTheCauseOfACancellation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), nil)
 		defer c.Close()

@@ -105,7 +105,7 @@ func TestCloseWaitsForWhatItInterrupts(t *testing.T) {
 
 // If Close comes at the moment of the grant, the caller gets no lease, and nothing is
 // left in the store.
-func TestCloseAtTheInstantOfTheGrant(t *testing.T) {
+func TestAGrantThatRacesWithCloseLeavesNoLock(t *testing.T) {
 	for range 200 {
 		synctest.Test(t, func(t *testing.T) {
 			store := new(memory.Store)
@@ -207,7 +207,7 @@ func TestCloseWaitsForALostRequest(t *testing.T) {
 }
 
 // Close does not wait for ever for a store that is gone, and says what it left.
-func TestCloseOfAClientWhoseStoreIsGone(t *testing.T) {
+func TestCloseTimesOutAndNamesTheKeyIfTheStoreIsDown(t *testing.T) {
 	for name, fail := range map[string]func(context.Context) error{
 		"reset":     func(context.Context) error { return errDown },
 		"blackhole": func(ctx context.Context) error { <-ctx.Done(); return context.Cause(ctx) },
@@ -254,7 +254,7 @@ func TestCloseDoesNotHideAnEarlierLoss(t *testing.T) {
 
 // The client of the store was closed before ours. Every call says so at once, and asks
 // once.
-func TestAClosedStoreClientIsFinal(t *testing.T) {
+func TestEveryCallFailsImmediatelyIfTheStoresClientIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &backendtest.Faulty{Backend: memory.New(nil)}
 		c := newClient(t, b, nil)

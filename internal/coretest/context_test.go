@@ -60,7 +60,7 @@ func TestTheContextOfTheWorkEndsWithItsLeaseOrItsCaller(t *testing.T) {
 
 // A long lease keeps nothing of the short contexts that were under it, nor does a long
 // context of the short leases.
-func TestAContextFreesItself(t *testing.T) {
+func TestLeasesAndContextsDoNotLeakEachOther(t *testing.T) {
 	c := newClient(t, memory.New(nil), nil)
 	defer c.Close()
 	type key struct{}

@@ -23,7 +23,7 @@ import (
 // A Lock has no state, and who holds is the lease: goroutines that share one
 // Lock, or have several of the same name, exclude each other. Each cancels the
 // context of its wait as soon as it is granted, which ends nobody's hold.
-func TestOneLockSharedByGoroutines(t *testing.T) {
+func TestGoroutinesThatShareALockExcludeEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), nil)
 		defer c.Close()
@@ -67,7 +67,7 @@ func TestOneLockSharedByGoroutines(t *testing.T) {
 }
 
 // The label is for those who look. Two who have the same are two.
-func TestALabelIsNoIdentity(t *testing.T) {
+func TestHoldersWithTheSameLabelAreDistinct(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		opts := &pawl.Options{Label: "job-1"}
@@ -208,7 +208,7 @@ func TestNoRenewalOutlivesManyReleases(t *testing.T) {
 
 // A client does not grow with the number of locks that it has ever had, or with a long
 // wait.
-func TestAClientDoesNotGrow(t *testing.T) {
+func TestAClientsMemoryDoesNotGrow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}

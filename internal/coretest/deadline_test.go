@@ -44,7 +44,7 @@ func wantFreeAfterDeadline(t *testing.T, store *memory.Store, lease *pawl.Lease)
 	}
 }
 
-func TestAOnceCountsOnNoRoundedTTL(t *testing.T) {
+func TestAOncesDeadlineDoesNotRelyOnARoundedTTL(t *testing.T) {
 	const unit = 10 * time.Second
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
@@ -59,7 +59,7 @@ func TestAOnceCountsOnNoRoundedTTL(t *testing.T) {
 	})
 }
 
-func TestAResumedLeaseCountsOnNoRoundedGrace(t *testing.T) {
+func TestAResumedLeasesDeadlineDoesNotRelyOnARoundedGrace(t *testing.T) {
 	const unit = 10 * time.Second
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
@@ -81,7 +81,7 @@ func TestAResumedLeaseCountsOnNoRoundedGrace(t *testing.T) {
 	})
 }
 
-func TestAOnceCountsOnNoTimeOfWaiting(t *testing.T) {
+func TestAOncesDeadlineDoesNotRelyOnTheDelayOfAQueuedRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var (
 			store    = new(memory.Store)
@@ -111,7 +111,7 @@ func TestAOnceCountsOnNoTimeOfWaiting(t *testing.T) {
 	})
 }
 
-func TestAResumedOnceHoldsAlone(t *testing.T) {
+func TestAResumedOnceStaysExclusive(t *testing.T) {
 	for name, test := range map[string]struct {
 		clock time.Duration // by which the time in the resumer's grants is wrong
 		late  bool          // a copy of the renewal of Detach comes late, and then the store is down

@@ -61,7 +61,7 @@ func TestATryIsRepeatedOnceAfterAClosedConnection(t *testing.T) {
 	}
 }
 
-func TestARepeatedForceReleaseDoesNotDenyItsFirstCopy(t *testing.T) {
+func TestARetriedForceReleaseReportsAnUnknownOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &backendtest.Faulty{Backend: memory.New(nil)}
 		client := newClient(t, b, nil)
@@ -77,7 +77,7 @@ func TestARepeatedForceReleaseDoesNotDenyItsFirstCopy(t *testing.T) {
 	})
 }
 
-func TestARepeatedTryWithoutATurnDoesNotDenyItsFirstCopy(t *testing.T) {
+func TestATryWhoseRetryIsNotSentReportsAnUnknownOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &backendtest.Faulty{Backend: memory.New(nil)}
 		b.OnAcquire = func(ctx context.Context, claim driver.Claim) (driver.Grant, error) {

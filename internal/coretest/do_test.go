@@ -36,7 +36,7 @@ func TestDoWithoutTheLockDoesNothing(t *testing.T) {
 
 // The work's context ends with the caller's or with the lease, whichever is
 // first, and says which it was.
-func TestDoEndsTheWorkWithTheCaller(t *testing.T) {
+func TestDoCancelsTheWorkWithItsCallerOrItsLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		c := newClient(t, memory.New(store), nil)
@@ -80,7 +80,7 @@ func TestDoEndsTheWorkWithTheCaller(t *testing.T) {
 
 // An acquire that would wait for its own caller is an error, and says so at
 // once; whatever can be granted, or belongs to others, is not.
-func TestAnAcquireThatWouldWaitForItself(t *testing.T) {
+func TestAnAcquireThatWouldWaitForItselfReturnsErrDeadlock(t *testing.T) {
 	for _, tt := range []struct {
 		outer, inner string
 		deadlock     bool

@@ -63,7 +63,7 @@ func TestDowngradeLetsReadersInAndNoWriter(t *testing.T) {
 
 // A lease can be downgraded only to a smaller share of the same key. Anything else is the
 // caller's mistake, and nothing is sent.
-func TestDowngradeOnlyToLess(t *testing.T) {
+func TestDowngradeAcceptsOnlyASmallerShareOfTheSameKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &backendtest.Faulty{Backend: memory.New(nil)}
 		c, other := newClient(t, b, nil), newClient(t, b, nil)
@@ -169,7 +169,7 @@ func TestDowngradeMayBeRepeated(t *testing.T) {
 // The answer to a downgrade is lost, and readers may be there. So the next writer of the
 // client does not get the claim that the store has made a reader's, and no writer is let
 // in within it.
-func TestAClaimThatMayBeSmallerIsNotAWriters(t *testing.T) {
+func TestAClaimThatMayBeDowngradedIsNotHandedOverToAWriter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		b := &backendtest.Faulty{Backend: memory.New(store)}
@@ -236,7 +236,7 @@ func (s *slowStart) Now() time.Time {
 
 // The caller has given up, and released the lease, before its downgrade is sent. By then
 // the next writer has the claim, and keeps it.
-func TestADowngradeIsNotSentForAnother(t *testing.T) {
+func TestADowngradeIsNotSentAfterAHandOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		c, other := newClient(t, memory.New(store), &pawl.Options{Clock: new(slowStart)}), newClient(t, memory.New(store), nil)
@@ -326,7 +326,7 @@ func TestDowngradeReturnsWhenItsCallerIsCancelled(t *testing.T) {
 	})
 }
 
-func TestNoDowngradeWhileALeaseIsWithin(t *testing.T) {
+func TestDowngradeFailsWhileANestedLeaseIsHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), nil)
 		defer c.Close()

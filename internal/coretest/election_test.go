@@ -287,7 +287,7 @@ func TestObserveRepeatsTheLeaderAfterAnError(t *testing.T) {
 	})
 }
 
-func TestObserveEnds(t *testing.T) {
+func TestObserveStopsOnBreakCancellationOrClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), nil)
 		for range c.Election("k").Observe(t.Context()) {

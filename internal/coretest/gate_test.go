@@ -96,7 +96,7 @@ func (w *fleet) wantHeld(t *testing.T, dead string, left time.Duration) {
 
 // Leases that are due together are renewed by a thousand goroutines, however many
 // leases there are.
-func TestAThousandRenewalsAreUnderWayAtOnce(t *testing.T) {
+func TestAThousandRenewalsRunConcurrently(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}
@@ -168,7 +168,7 @@ func TestSlowAnswersLoseNoLease(t *testing.T) {
 
 // A server that answers nobody costs a bounded number of goroutines, and the leases on
 // the others nothing.
-func TestADeadServerKeepsNoOtherWaiting(t *testing.T) {
+func TestADeadServerDoesNotDelayRenewalsOnOtherServers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}

@@ -126,7 +126,7 @@ func TestALateRenewalDoesNotShortenAResumedLease(t *testing.T) {
 }
 
 // If the store does not answer, nothing has changed, here or there.
-func TestHandoverWithoutAnAnswerChangesNothing(t *testing.T) {
+func TestDetachAndResumeChangeNothingWithoutAResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		var silent atomic.Bool
@@ -262,7 +262,7 @@ func TestDetachWaitsForALateAcquire(t *testing.T) {
 
 // The key stays taken for as long as its first holder wanted, counted from the grant. If
 // the new holder vanishes, the key is free after a TTL, or after the period of a Once.
-func TestAPeriodGoesAlong(t *testing.T) {
+func TestAResumedLeaseKeepsItsPeriodOrMinHold(t *testing.T) {
 	for _, test := range []struct {
 		name     string
 		opts     *pawl.Options
@@ -323,7 +323,7 @@ func TestAPeriodGoesAlong(t *testing.T) {
 	}
 }
 
-func TestHandlesThatDoNotHold(t *testing.T) {
+func TestResumeRejectsStaleAndInvalidHandles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		c := newClient(t, memory.New(store), nil)
@@ -379,7 +379,7 @@ func (n named) Traits() driver.Traits {
 }
 
 // A client that is closed leaves a detached lease alone, and resumes none.
-func TestAClosedClientAndAHandle(t *testing.T) {
+func TestAClosedClientNeitherReleasesNorResumesADetachedLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		c, worker := newClient(t, memory.New(store), nil), newClient(t, memory.New(store), nil)
@@ -401,7 +401,7 @@ func TestAClosedClientAndAHandle(t *testing.T) {
 }
 
 // Do releases what its function has not detached.
-func TestDetachInsideOfDo(t *testing.T) {
+func TestDoReleasesOnlyALeaseThatWasNotDetached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var released atomic.Int32
 		b := &backendtest.Faulty{Backend: memory.New(nil)}

@@ -15,7 +15,7 @@ import (
 
 // Goroutines of three clients, some of whom lose patience: never two leases at
 // once, tokens that rise, and nothing left behind.
-func TestCrowdWithHandOver(t *testing.T) {
+func TestHandOverKeepsExclusionUnderContention(t *testing.T) {
 	const enough = 20_000
 	store := new(memory.Store)
 	var inside, holds atomic.Int64

@@ -116,7 +116,7 @@ func TestHandOverAsksTheStoreOncePerBlock(t *testing.T) {
 
 // A crowd in one process does not keep the key from another process: it waits for
 // one block at most.
-func TestHandOverGoesBackToTheStore(t *testing.T) {
+func TestHandOverDoesNotStarveOtherProcesses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		crowded := newClient(t, memory.New(store), &pawl.Options{Handover: 5})
@@ -185,7 +185,7 @@ func TestFollowersAreToldWhoHolds(t *testing.T) {
 
 // Those who go away leave no gap: whoever of the rest came first is next, be it
 // that the one who asks the store has gone or one behind it.
-func TestFollowersMayLeave(t *testing.T) {
+func TestCancelledFollowersKeepTheQueueInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		c := newClient(t, memory.New(store), nil)
@@ -322,7 +322,7 @@ func TestFailingClaimIsNotHandedOver(t *testing.T) {
 
 // The answer to a renewal that was under way when the claim was handed over is
 // for whoever has it then.
-func TestAnswersFollowTheClaim(t *testing.T) {
+func TestARenewalInFlightDuringAHandOverAppliesToTheNextLease(t *testing.T) {
 	for name, test := range map[string]struct {
 		err   error
 		valid bool
@@ -375,7 +375,7 @@ func TestAnswersFollowTheClaim(t *testing.T) {
 // While one of ours waits in the store, because a lease lasted, a release goes to
 // the store too: whoever is ahead there comes first. The block after that is handed
 // on again.
-func TestLongHoldSendsOneToTheStore(t *testing.T) {
+func TestAfterALongHoldTheNextWaiterQueuesInTheStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		c := newClient(t, memory.New(store), nil)
@@ -424,7 +424,7 @@ func TestLongHoldSendsOneToTheStore(t *testing.T) {
 }
 
 // With a MinHold, and in a store without blocks, every hold asks the store.
-func TestHandOverIsNotForAll(t *testing.T) {
+func TestNoHandOverIfItIsDisabledOrWithMinHold(t *testing.T) {
 	for name, opts := range map[string]*pawl.Options{
 		"off":     {Handover: 1},
 		"MinHold": {MinHold: time.Second},
@@ -455,7 +455,7 @@ func TestHandOverIsNotForAll(t *testing.T) {
 
 // While the store is down each waiter has its own patience, and none goes through
 // the trouble of the one before it.
-func TestFollowersShareTrouble(t *testing.T) {
+func TestFollowersTimeOutIndependentlyInAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, down(), nil)
 		defer c.Close()

@@ -36,7 +36,7 @@ func (d deaf) List(context.Context, string) iter.Seq2[driver.Holder, error] {
 
 // Inspect and ForceRelease wait no longer than their context, even if the store does not
 // answer.
-func TestNobodyWaitsLongerThanHisContext(t *testing.T) {
+func TestInspectionAndRevocationReturnAtTheContextsDeadline(t *testing.T) {
 	for what, ask := range map[string]func(context.Context, *pawl.Client) error{
 		"Inspect": func(ctx context.Context, client *pawl.Client) error {
 			_, err := client.Inspect(ctx, "k")

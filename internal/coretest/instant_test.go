@@ -18,7 +18,7 @@ import (
 // At one instant a lease is renewed by hand and because it is due, forced, released and
 // inspected, and its client is closed. The first of these decides. The lease has one end,
 // everybody is told the same, and nothing is left.
-func TestAnEndAtTheInstantOfTheOthers(t *testing.T) {
+func TestALeaseEndsOnceIfReleaseForceAndCloseRace(t *testing.T) {
 	causes := map[string]int{}
 	for range 300 {
 		synctest.Test(t, func(t *testing.T) {
@@ -113,7 +113,7 @@ func TestAnEndAtTheInstantOfTheOthers(t *testing.T) {
 }
 
 // A signal that is asked for after the loss has come already, and says why.
-func TestALossThatNobodyWaitedForIsToldWhenAsked(t *testing.T) {
+func TestASignalThatIsRequestedAfterALossHasAlreadyFired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &backendtest.Faulty{Backend: memory.New(nil)}
 		b.OnRenew = func(context.Context, driver.Claim) (driver.Grant, error) { return driver.Grant{}, errDown }

@@ -123,7 +123,7 @@ func TestValidityCountsFromTheRequest(t *testing.T) {
 	})
 }
 
-func TestRenewalThatSaysNoIsLossAtOnce(t *testing.T) {
+func TestARejectedRenewalLosesTheLeaseImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		c := newClient(t, memory.New(store), nil)

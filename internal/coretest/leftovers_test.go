@@ -203,7 +203,7 @@ func TestALostRequestDoesNotOutliveTheLease(t *testing.T) {
 }
 
 // The release overtakes a lost request, and its answer comes only after the deadline of that request.
-func TestAReleaseWithASlowAnswerIsRepeatedToo(t *testing.T) {
+func TestAReleaseWithASlowResponseIsRepeatedAfterALostRequest(t *testing.T) {
 	for name, giveUp := range map[string]func(*testing.T, *pawl.Client){
 		"a try":   func(t *testing.T, c *pawl.Client) { c.Mutex("k").TryAcquire(t.Context()) },
 		"a lease": func(t *testing.T, c *pawl.Client) { acquire(t, c.Mutex("k")).Release(t.Context()) },

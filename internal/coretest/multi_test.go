@@ -156,7 +156,7 @@ func TestTheLossOfAMemberEndsTheWhole(t *testing.T) {
 	}
 }
 
-func TestTheOthersAreHeldUntilTheWorkHasStopped(t *testing.T) {
+func TestAMultiKeepsItsOtherLocksAfterALossUntilTheWorkStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), nil)
 		defer c.Close()
@@ -181,7 +181,7 @@ func TestTheOthersAreHeldUntilTheWorkHasStopped(t *testing.T) {
 }
 
 // The deadline is for all of them together.
-func TestOneDeadlineForAll(t *testing.T) {
+func TestAMultiHasOneDeadlineForAllItsLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		c := newClient(t, memory.New(store), nil)
@@ -306,7 +306,7 @@ func TestAMultiLeaseIsWithinEachOfItsLeases(t *testing.T) {
 	})
 }
 
-func TestAMultiOfWhatCanNotBeHeldTogether(t *testing.T) {
+func TestAnInvalidMultiFailsWithoutARequest(t *testing.T) {
 	b := &backendtest.Faulty{Backend: memory.New(nil)}
 	c, other := newClient(t, b, nil), newClient(t, b, nil)
 	b.OnAcquire = func(context.Context, driver.Claim) (driver.Grant, error) {

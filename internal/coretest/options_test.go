@@ -21,7 +21,7 @@ type limited struct {
 
 func (l limited) Traits() driver.Traits { return l.traits }
 
-func TestOptionsThatCanNotBeHonouredAreNamed(t *testing.T) {
+func TestNewNamesTheInvalidOption(t *testing.T) {
 	const longest = math.MaxInt64
 	day := 24 * time.Hour
 	for _, tt := range []struct {

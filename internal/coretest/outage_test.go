@@ -39,7 +39,7 @@ func (r *recorder) all() []driver.Claim {
 
 // If the store does not permit a request, that is no outage. Neither an acquire nor an
 // election tries again.
-func TestWhatIsNotPermittedIsNotRetried(t *testing.T) {
+func TestAPermissionErrorIsNotRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := down()
 		store.OnAcquire = func(context.Context, driver.Claim) (driver.Grant, error) {
@@ -65,7 +65,7 @@ func TestWhatIsNotPermittedIsNotRetried(t *testing.T) {
 
 // The store grants and the answer is lost: the same claim is asked for again,
 // and its grant is found rather than waited for.
-func TestALostAnswerIsAskedForAgain(t *testing.T) {
+func TestAnAcquireWhoseResponseIsLostIsRetriedWithTheSameID(t *testing.T) {
 	for name, lose := range map[string]func(context.Context){
 		"reset":     func(context.Context) {},
 		"blackhole": func(ctx context.Context) { <-ctx.Done() },
@@ -149,7 +149,7 @@ func TestALongTTLDoesNotMeanLongAttempts(t *testing.T) {
 
 // A store that never answers is trouble, never contention, and Acquire says so
 // when it has lasted for a TTL.
-func TestAnOutageEndsAfterATTL(t *testing.T) {
+func TestAcquireFailsAfterAnOutageOfOneTTL(t *testing.T) {
 	for name, fail := range map[string]func(context.Context) error{
 		"refuses":   func(context.Context) error { return driver.ErrRefused },
 		"reset":     func(context.Context) error { return errDown },
@@ -202,7 +202,7 @@ func TestAnOutageEndsAfterATTL(t *testing.T) {
 }
 
 // Trouble is what lasts: one answer, and the time starts anew.
-func TestAnAnswerEndsTheTrouble(t *testing.T) {
+func TestAResponseRestartsTheOutageTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := down()
 		start := time.Now()
@@ -275,7 +275,7 @@ func TestAGrantThatCameTooLateIsGivenBack(t *testing.T) {
 }
 
 // A caller's mistake is told at once, and by name.
-func TestMistakesAreToldByField(t *testing.T) {
+func TestInvalidArgumentsAreRejectedWithTheirField(t *testing.T) {
 	c := newClient(t, memory.New(nil), nil)
 	defer c.Close()
 	for _, tt := range []struct {

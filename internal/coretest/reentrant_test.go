@@ -64,7 +64,7 @@ func TestAReentrantAcquireIsTheSameHold(t *testing.T) {
 }
 
 // When the outer lease ends, all leases within it end at once, with the same reason.
-func TestALossEndsAllWithin(t *testing.T) {
+func TestALossEndsAllNestedLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), nil)
 		defer c.Close()
@@ -95,7 +95,7 @@ func TestALossEndsAllWithin(t *testing.T) {
 }
 
 // A request for the hold reaches whoever works in it.
-func TestARequestReachesAllWithin(t *testing.T) {
+func TestAReleaseRequestReachesAllNestedLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), &pawl.Options{Label: "me"})
 		defer c.Close()
@@ -116,7 +116,7 @@ func TestARequestReachesAllWithin(t *testing.T) {
 
 // The outer lease must hold as much as the inner one wants. Otherwise the error names the
 // deadlock, or the inner lease gets its own claim.
-func TestWhatIsHeldHasToBeEnough(t *testing.T) {
+func TestReentryNeedsAnOuterLeaseThatCoversTheInnerLock(t *testing.T) {
 	for _, tt := range []struct{ outer, inner, want string }{
 		{"mutex", "mutex", "same"},
 		{"mutex", "writer", "same"},
@@ -190,7 +190,7 @@ func TestReentryNeedsTheSameClientAndTheContextOfALiveLease(t *testing.T) {
 
 // A share within a share is granted at once or not at all: whoever is ahead in
 // line may wait for the outer.
-func TestAShareWithinAShareNeverWaits(t *testing.T) {
+func TestANestedShareNeverWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		c := newClient(t, memory.New(store), nil)
@@ -234,7 +234,7 @@ func TestReentrancyHasABound(t *testing.T) {
 }
 
 // Of several locks those that are held already may be had again.
-func TestAMultiWithinALease(t *testing.T) {
+func TestAMultiReentersLocksThatAreAlreadyHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		c := newClient(t, memory.New(store), nil)

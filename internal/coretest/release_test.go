@@ -17,7 +17,7 @@ import (
 
 // A release works when the work was called off, happens once however often it
 // is asked for, and says the same each time.
-func TestReleaseIsOnce(t *testing.T) {
+func TestReleaseIsIdempotent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		var sent atomic.Int32
@@ -130,7 +130,7 @@ func TestALostAnswerToAReleaseIsNoError(t *testing.T) {
 
 // If the store does not confirm a release within 5 s, Release returns an error. The
 // release goes on in the background, and may be called again.
-func TestAnUnconfirmedReleaseGoesOn(t *testing.T) {
+func TestAnUnconfirmedReleaseContinuesInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		b := &backendtest.Faulty{Backend: memory.New(store)}
@@ -173,7 +173,7 @@ func TestAnUnconfirmedReleaseGoesOn(t *testing.T) {
 
 // The release of a lease that was lost says so each time, frees nobody else, and
 // takes back what the store may still have of it.
-func TestReleaseOfALostLease(t *testing.T) {
+func TestReleaseOfALostLeaseReportsTheLossAndFreesNoOtherHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		b := &backendtest.Faulty{Backend: memory.New(store)}

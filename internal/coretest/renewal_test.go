@@ -237,7 +237,7 @@ func TestALateRenewalRevivesNothing(t *testing.T) {
 
 // If another holder has the key, the lease is lost at once, and no more renewals are
 // sent.
-func TestAnotherHolderIsLossAtOnce(t *testing.T) {
+func TestARenewalThatFindsAnotherHolderLosesTheLeaseImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		var tries atomic.Int32
@@ -291,7 +291,7 @@ func TestAnotherHolderIsLossAtOnce(t *testing.T) {
 
 // Renew gives a new lease of life at once. If the store does not answer it
 // returns with its context, and neither the lease nor its renewals suffer.
-func TestRenewByHand(t *testing.T) {
+func TestRenewExtendsTheLeaseOrReturnsWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var deaf atomic.Bool
 		b := &backendtest.Faulty{Backend: memory.New(nil)}

@@ -68,7 +68,7 @@ func (p *punctual) reach(ctx context.Context) error {
 }
 
 // A caller that nothing can call away needs no goroutine for a request.
-func TestACallerThatCanNotBeCalledAwayAsksItself(t *testing.T) {
+func TestAnUncancellableCallerSendsItsRequestWithoutAGoroutine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newPunctual(nil)
 		var by []bool // whether it was the caller
@@ -102,7 +102,7 @@ func TestACallerThatCanNotBeCalledAwayAsksItself(t *testing.T) {
 // The store pauses for less than a third of the TTL. Nobody gives up, and nothing is
 // asked twice: a client library may close a connection whose answer is late, which all
 // requests share.
-func TestAPauseOfTheStoreCostsNoRequest(t *testing.T) {
+func TestAShortPauseOfTheStoreCausesNoRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		b := newPunctual(store)
@@ -146,7 +146,7 @@ func TestAPauseOfTheStoreCostsNoRequest(t *testing.T) {
 }
 
 // A store that stops keeps no caller that is cancelled, and nothing is left of its claim.
-func TestAStoreThatStopsKeepsNoCallerThatIsCancelled(t *testing.T) {
+func TestAFrozenStoreDoesNotBlockACancelledCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		b := newPunctual(store)

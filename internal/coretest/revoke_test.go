@@ -14,7 +14,7 @@ import (
 )
 
 // A holder hears of a request once, with its next renewal, and keeps the lease.
-func TestARequestIsHeardWithTheNextRenewal(t *testing.T) {
+func TestAReleaseRequestArrivesWithTheNextRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := memory.New(nil)
 		var heard atomic.Int32
@@ -57,7 +57,7 @@ func TestARequestIsHeardWithTheNextRenewal(t *testing.T) {
 }
 
 // A holder that is forced out learns it from the end of its lease, not from Revoked.
-func TestForceIsNoRequest(t *testing.T) {
+func TestAForcedReleaseIsNotReportedAsAReleaseRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), nil)
 		defer c.Close()
@@ -80,7 +80,7 @@ func TestForceIsNoRequest(t *testing.T) {
 
 // ForceRelease gives the key to the next in the queue at the same instant. The old holder
 // learns it with its next renewal, not at the end of its lease.
-func TestForceWakesTheNextAtOnce(t *testing.T) {
+func TestAForcedReleaseWakesTheNextWaiterImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), &pawl.Options{TTL: time.Hour, RenewEvery: time.Minute})
 		defer c.Close()
@@ -108,7 +108,7 @@ func TestForceWakesTheNextAtOnce(t *testing.T) {
 }
 
 // If some holders can't be asked, the error names them, and the others are asked anyway.
-func TestAskReleaseTellsWhatItCouldNot(t *testing.T) {
+func TestAskReleaseNamesTheHoldersThatItCouldNotAsk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &revoker{Backend: memory.New(nil)}
 		c := newClient(t, b, nil)
@@ -169,7 +169,7 @@ func (r *revoker) Inspect(ctx context.Context, key string, limit int) (driver.St
 }
 
 // A request for the lease that has the claim now is not one for the lease that had it before.
-func TestALeaseThatWasHandedOnIsNotAskedFor(t *testing.T) {
+func TestAReleaseRequestAfterAHandOverDoesNotReachTheEarlierLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), nil)
 		defer c.Close()

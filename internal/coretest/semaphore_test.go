@@ -67,7 +67,7 @@ func TestASemaphoreIsRaisedWhileOldClientsLive(t *testing.T) {
 
 // Code that comes from other libraries defers its release before it looks at the error
 // of the acquire.
-func TestANilHandleHasNothingToRelease(t *testing.T) {
+func TestMethodsOfANilLeaseReturnErrInvalid(t *testing.T) {
 	ctx := t.Context()
 	var (
 		lease *pawl.Lease

@@ -117,7 +117,7 @@ func withdrawingClient(t *testing.T) (c *pawl.Client, held func() int) {
 	}
 }
 
-func TestWithdrawalsTakeTurnsUntilClose(t *testing.T) {
+func TestConcurrentWithdrawalsAreLimitedUntilClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, held := withdrawingClient(t)
 		if time.Sleep(2500 * time.Millisecond); held() != 16 {
@@ -129,7 +129,7 @@ func TestWithdrawalsTakeTurnsUntilClose(t *testing.T) {
 	})
 }
 
-func TestACancelledWaiterLeavesTheQueueWithoutATurn(t *testing.T) {
+func TestACancelledWaiterLeavesTheQueueDespiteTheConcurrencyLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := withdrawingClient(t)
 		if _, err := c.ReadLock("answered").TryAcquire(t.Context()); err != nil {

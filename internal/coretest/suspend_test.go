@@ -90,7 +90,7 @@ func TestASuspensionIsSeenByTheTimer(t *testing.T) {
 }
 
 // A suspension while the request is under way is counted too.
-func TestASuspensionDuringTheAcquire(t *testing.T) {
+func TestASuspensionDuringTheAcquireCountsAgainstTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := new(offset)
 		store := new(memory.Store)
@@ -149,7 +149,7 @@ func TestMaxHoldEndsTheLease(t *testing.T) {
 }
 
 // The holder gives away the time by which clocks may differ.
-func TestDriftIsTheHoldersLoss(t *testing.T) {
+func TestDriftShortensTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), &pawl.Options{Drift: 0.45, RenewEvery: 5 * time.Second})
 		defer c.Close()
@@ -168,7 +168,7 @@ func TestDriftIsTheHoldersLoss(t *testing.T) {
 
 // With Grace the store keeps the key longer than the holder has it, and a clean
 // release gives it back at once.
-func TestGraceIsForAnUncleanEnd(t *testing.T) {
+func TestGraceKeepsTheKeyOnlyWithoutARelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		b := &backendtest.Faulty{Backend: memory.New(store)}

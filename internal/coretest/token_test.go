@@ -11,7 +11,7 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-func TestATokenIsText(t *testing.T) {
+func TestATokenRoundTripsThroughItsString(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		token pawl.Token
@@ -35,7 +35,7 @@ func TestATokenIsText(t *testing.T) {
 }
 
 // No store grants more than 2^53-1.
-func TestWhatIsNoTokenIsRefused(t *testing.T) {
+func TestInvalidTokensAreRejected(t *testing.T) {
 	for _, text := range []string{
 		"", "deploy", "deploy:17", "x:17", "deploy:17:x", "deploy:y:17", "deploy:X:17", "deploy:xs:17", "deploy::17", ":x:17",
 		"deploy:x:", "deploy:x:0", "deploy:x:017", "deploy:x:+17", "deploy:x:-17", "deploy:x:17 ", "deploy:x: 17", "deploy:x:1_7", "deploy:x:1e3", "deploy:x:0x1",

@@ -15,7 +15,7 @@ import (
 
 // The tests of this file are about claims that outlive their process: periods and handles.
 
-func TestAOnceHearsOfAForceWithinItsTTL(t *testing.T) {
+func TestAOnceDetectsAForcedReleaseWithinItsTTL(t *testing.T) {
 	const ttl = 10 * time.Second // that of newClient
 	for name, fault := range map[string]func(context.Context) error{
 		"an error": func(context.Context) error { return errDown },
@@ -131,7 +131,7 @@ func TestARenewalThatOurDowngradeOvertakesIsNoLoss(t *testing.T) {
 	})
 }
 
-func TestAResumeThatMeetsCloseLeavesTheLock(t *testing.T) {
+func TestAResumeThatRacesWithCloseDoesNotReleaseTheLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		web := newClient(t, memory.New(store), nil)

@@ -50,7 +50,7 @@ func TestAcquireWaitsItsFullTime(t *testing.T) {
 
 // Each goroutine of a crowd that waits in vain is told who holds the key, also if a request
 // was under way when its time was over.
-func TestEachOfACrowdIsToldWhoHolds(t *testing.T) {
+func TestEveryWaiterThatTimesOutLearnsTheHolder(t *testing.T) {
 	const ms = time.Millisecond
 	for name, lock := range map[string]func(*pawl.Client) *pawl.Lock{
 		"mutex":          func(c *pawl.Client) *pawl.Lock { return c.Mutex("k") },
@@ -137,7 +137,7 @@ func TestReleaseWakesTheFirstInLine(t *testing.T) {
 
 // After a wait of an hour, with clocks of two time zones, a lease is as long as any
 // other. It counts from the attempt that was granted. The first waiter is served first.
-func TestALongWaitEndsWithAWholeLease(t *testing.T) {
+func TestALongWaitDoesNotShortenTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		client := func(hours int) *pawl.Client {
@@ -181,7 +181,7 @@ func (z zone) Now() time.Time     { return time.Now().In(z.Location) }
 func (zone) Slept() time.Duration { return 0 }
 
 // A waiter that was woken and beaten to it goes on waiting.
-func TestAWaiterThatWasBeatenWaitsOn(t *testing.T) {
+func TestAWaiterThatLosesTheRaceKeepsWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var attempts atomic.Int32
 		b := &backendtest.Faulty{Backend: memory.New(nil)}
@@ -305,7 +305,7 @@ func TestTryAcquireTakesWhatIsFree(t *testing.T) {
 }
 
 // Capacity is counted, and readers and writers keep each other out.
-func TestLocksExcludeWhomTheyShould(t *testing.T) {
+func TestEachKindOfLockAdmitsOnlyCompatibleHolders(t *testing.T) {
 	type lockOf = func(*pawl.Client, string) *pawl.Lock
 	mutex, writer, reader := (*pawl.Client).Mutex, (*pawl.Client).WriteLock, (*pawl.Client).ReadLock
 	semaphore := func(permits int) lockOf {

@@ -15,7 +15,7 @@ import (
 
 // A lock has the options of its own client, and those of the first client where it has
 // none. RenewEvery follows the TTL.
-func TestWithChangesWhatIsSet(t *testing.T) {
+func TestWithOverridesOnlyTheOptionsThatAreSet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var renewed []time.Duration
 		began := time.Now()
@@ -76,7 +76,7 @@ func TestWithSharesTheClient(t *testing.T) {
 	})
 }
 
-func TestABadOptionOfWithIsToldAtTheFirstAcquire(t *testing.T) {
+func TestAnInvalidOptionOfWithFailsTheFirstAcquire(t *testing.T) {
 	c := newClient(t, memory.New(nil), nil)
 	defer c.Close()
 	for field, opts := range map[string]pawl.Options{"TTL": {TTL: -1}, "Wait": {Wait: -1}, "Clock": {Clock: new(fixedClock)}} {
@@ -136,7 +136,7 @@ func TestALockIsHandedOverBetweenEqualOptions(t *testing.T) {
 }
 
 // Wait limits the wait, and not the work.
-func TestWaitLimitsTheWaitAlone(t *testing.T) {
+func TestWaitLimitsTheAcquireAndNotTheWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClient(t, memory.New(nil), &pawl.Options{Wait: time.Minute})
 		defer c.Close()
@@ -175,7 +175,7 @@ func TestWaitLimitsTheWaitAlone(t *testing.T) {
 
 // Without renewals in the background a lease lasts for as long as its holder asks for it,
 // even if one of its requests fails.
-func TestOnlyAHeartbeatRenews(t *testing.T) {
+func TestManualRenewalsKeepALeaseWithoutBackgroundRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := new(memory.Store)
 		b, acquires, _ := counting(store)

@@ -184,7 +184,7 @@ func TestAnOutageFailsAWaiterAfterOneTTL(t *testing.T) {
 }
 
 // Callers use most of their time, but none gives up after the first. Each must send its own request.
-func TestWithoutATimeoutEachHeadIsACaller(t *testing.T) {
+func TestWithoutATimeoutEachCallerSendsItsOwnRequest(t *testing.T) {
 	play(t, 2*ms, func(s *scene) {
 		began := time.Now()
 		s.store.noBlocks = true

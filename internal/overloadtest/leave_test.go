@@ -13,7 +13,7 @@ import (
 
 func semaphore(c *pawl.Client) *pawl.Lock { return c.Semaphore("k", 2) }
 
-func TestWhichWaitersLeaveTheQueue(t *testing.T) {
+func TestOnlySemaphoreWaitersOnASingleRoundTripStoreLeaveTheQueueEarly(t *testing.T) {
 	for name, test := range map[string]struct {
 		singleRoundTrip bool
 		lock            func(*pawl.Client) *pawl.Lock

@@ -267,7 +267,7 @@ func TestAStandInFarBackMakesNoFinalAttempt(t *testing.T) {
 }
 
 // Such a waiter keeps its claim, and so its place, through a store error.
-func TestAWaiterWithMostOfItsTimeLeftIsItsOwnHead(t *testing.T) {
+func TestAWaiterWithMostOfItsTimeLeftGetsNoStandIn(t *testing.T) {
 	play(t, 2*ms, func(s *scene) {
 		s.afterGrant(func() error { return errReset })
 		s.block(1300 * ms)

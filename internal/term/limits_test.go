@@ -10,7 +10,7 @@ import (
 
 // A renewal that nobody answers is repeated when its patience is over, and not
 // before.
-func TestSilenceIsTriedAgain(t *testing.T) {
+func TestAnUnansweredRenewalIsRetriedAfterItsTimeout(t *testing.T) {
 	tm := start(t, config, 10*sec, 0, 0)
 	now := at(tm.Next())
 	timeout := tm.Try(now)
@@ -87,7 +87,7 @@ func TestMaxHoldEndsALeaseThatIsRenewed(t *testing.T) {
 
 // The reason is what ended the lease, and not what came by before anyone
 // looked.
-func TestReasonIsWhatEndedTheLeaseFirst(t *testing.T) {
+func TestTheReasonOfALossIsItsEarliestCause(t *testing.T) {
 	asleep := func(at, slept time.Duration) term.Instant { return term.Instant{At: at, Slept: slept} }
 	limited := config
 	limited.MaxHold = 60 * sec
@@ -115,7 +115,7 @@ func TestReasonIsWhatEndedTheLeaseFirst(t *testing.T) {
 }
 
 // Sleep before the last renewal does not count as the reason for the end of the lease.
-func TestSleepBeforeARenewalIsForgiven(t *testing.T) {
+func TestASuspendBeforeTheLastRenewalIsNotTheReasonOfALoss(t *testing.T) {
 	tm := start(t, config, 10*sec, 0, 0)
 	sent := term.Instant{At: 8 * sec, Slept: 7 * sec}
 	if !tm.Renewed(10*sec, sent, sent, 0) {

@@ -17,7 +17,7 @@ func FuzzTerm(f *testing.F) {
 	f.Fuzz(play)
 }
 
-func TestAnyOrderOfEvents(t *testing.T) {
+func TestInvariantsHoldForRandomSequencesOfEvents(t *testing.T) {
 	for seed := range uint64(20_000) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		events := make([]byte, 4+r.IntN(60))

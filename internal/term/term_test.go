@@ -30,7 +30,7 @@ func start(t *testing.T, cfg term.Config, ttl time.Duration, sent, now time.Dura
 
 // A lease of a store's TTL ends a margin before its deadline, both counted from
 // the sending of the request.
-func TestEndAndDeadline(t *testing.T) {
+func TestALeaseEndsAMarginBeforeItsDeadline(t *testing.T) {
 	for _, tt := range []struct {
 		name          string
 		cfg           term.Config
@@ -66,7 +66,7 @@ func TestEndAndDeadline(t *testing.T) {
 	}
 }
 
-func TestNothingIsLeftOfALateGrant(t *testing.T) {
+func TestAGrantWithoutRemainingTimeIsRejected(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		cfg  term.Config
@@ -179,7 +179,7 @@ func TestARenewalNeverShortensTheLease(t *testing.T) {
 
 // Whatever is lost on the way, a renewal is tried as long as the lease lasts,
 // and the tries neither stop nor come in a burst.
-func TestCadenceOfRetries(t *testing.T) {
+func TestRenewalRetriesNeitherStopNorComeInBursts(t *testing.T) {
 	tm := start(t, config, 10*sec, 0, 0)
 	var tries []time.Duration
 	for now := at(0); tm.State() == term.Live; now.At = tm.Next() {

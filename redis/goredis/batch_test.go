@@ -142,7 +142,7 @@ func (breaker) ProcessPipelineHook(next goredis.ProcessPipelineHook) goredis.Pro
 	}
 }
 
-func TestEachHearsWhyAllWereRefused(t *testing.T) {
+func TestEveryRequestOfABatchGetsTheErrorOfAHook(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr, ContextTimeoutEnabled: true})
 	defer rdb.Close()

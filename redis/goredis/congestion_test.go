@@ -17,7 +17,7 @@ type fixedPools struct {
 
 func (p fixedPools) PoolStats() *goredis.PoolStats { return p.stats }
 
-func TestWhenPoolsAreCongested(t *testing.T) {
+func TestCongestionDependsOnPoolUseAndBatchLatency(t *testing.T) {
 	type pool = goredis.PoolStats
 	const fast, distant, slow = time.Millisecond, 100 * time.Millisecond, time.Second
 	inUse, dialling := pool{TotalConns: 1}, pool{PendingRequests: 1}

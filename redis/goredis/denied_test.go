@@ -17,7 +17,7 @@ import (
 // Whichever right is missing, wherever a script stops for it: no key stays for ever,
 // and no lock is there without the token that it was granted with. Nor is something
 // said to have been refused that was done.
-func TestAScriptThatStopsHalfWayLeavesNothingForEver(t *testing.T) {
+func TestAnAbortedScriptLeavesNoKeyWithoutATTL(t *testing.T) {
 	t.Parallel()
 	testserver.Needs(t, testserver.NoRaceDetector)
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

@@ -8,7 +8,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-func TestARequestFromBeforeADowngradeHearsOfIt(t *testing.T) {
+func TestARequestFromBeforeADowngradeGetsTheReducedUnits(t *testing.T) {
 	t.Parallel()
 	c := newClient(t, testserver.SharedRedis(t).Addr)
 	for name, weight := range map[string]int{"from all units": 5, "from a share": 4} {

@@ -11,7 +11,7 @@ import (
 
 // The store counts shares in milliseconds, their holders count from before the
 // request was sent: the store must not round down.
-func TestASharesEndIsNeverBeforeItsHoldersIdeaOfIt(t *testing.T) {
+func TestAShareNeverExpiresBeforeItsHoldersDeadline(t *testing.T) {
 	for _, fraction := range []time.Duration{0, 1, 999 * time.Nanosecond, 123456789, 999999999} {
 		m := newMiniredis(t)
 		now := time.Date(2030, 1, 2, 3, 4, 5, int(fraction), time.UTC)

@@ -18,7 +18,7 @@ import (
 
 // If a request can't ever succeed, the caller learns it at once, not at the end of its
 // timeout.
-func TestWhatCannotPassIsNotRetried(t *testing.T) {
+func TestAPermanentErrorIsNotRetried(t *testing.T) {
 	t.Parallel()
 	plain := testserver.StartRedis(t, testserver.RedisOptions{})
 	secure := testserver.StartRedis(t, testserver.RedisOptions{TLS: testserver.NewCertificates(t), AnyClient: true})

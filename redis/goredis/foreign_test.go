@@ -146,7 +146,9 @@ func TestAForeignHolderIsWaitedFor(t *testing.T) {
 }
 
 // The holder wakes nobody, and is gone long before the next poll.
-func TestAForeignLockThatIsFreedInTimeIsGot(t *testing.T) { synctest.Test(t, freedInTime) }
+func TestAForeignLockThatIsFreedBeforeTheDeadlineIsAcquired(t *testing.T) {
+	synctest.Test(t, freedInTime)
+}
 
 func freedInTime(t *testing.T) {
 	var servers []*bufferedMiniredis

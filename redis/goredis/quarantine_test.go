@@ -88,7 +88,7 @@ func (c *client) acquireSoon(t *testing.T, key string) driver.Claim {
 
 // Whatever a server has forgotten, nobody gets it before the lease has ended that
 // was on it, and the token rises.
-func TestWhatAServerForgotIsNotGrantedAgainTooSoon(t *testing.T) {
+func TestALockThatTheServerLostIsNotGrantedUntilItsLeaseExpires(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []struct {
 		name string
@@ -133,7 +133,7 @@ func TestWhatAServerForgotIsNotGrantedAgainTooSoon(t *testing.T) {
 	}
 }
 
-func TestForgettingTheScriptsIsNoRestart(t *testing.T) {
+func TestAScriptFlushStartsNoQuarantine(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := newGuarded(t, s.Addr, roomy)
 	s.Do("SCRIPT", "FLUSH")
@@ -251,7 +251,7 @@ func awaitReplica(t testing.TB, master *testserver.Redis, n int64) {
 	})
 }
 
-func TestClientsThatDisagreeAreTold(t *testing.T) {
+func TestClientsWithDifferentQuarantinesGetAnError(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := newGuarded(t, s.Addr, redis.Quarantine{MaxTTL: time.Minute, Config: "n1,n2, n3"})
 	c.must(t, c.short("k"))
@@ -281,7 +281,7 @@ func TestClientsThatDisagreeAreTold(t *testing.T) {
 	}
 }
 
-func TestAClusterLetsTokensLeap(t *testing.T) {
+func TestTokensJumpAheadAfterAClusterFailover(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes", "--cluster-port", testserver.FreePort(t)}})
 	s.Do("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
@@ -310,7 +310,7 @@ func TestAClusterLetsTokensLeap(t *testing.T) {
 	}
 }
 
-func TestAQuarantineTakesTheRightToInfo(t *testing.T) {
+func TestAQuarantineNeedsThePermissionForINFO(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	var rule []any
 	for _, word := range aclRule(t) {

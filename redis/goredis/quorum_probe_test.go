@@ -29,7 +29,7 @@ func probed(t *testing.T, addrs []string) []quorum.Node {
 }
 
 // Servers that are no independent nodes are found by asking them.
-func TestServersThatCanBeNoNodesAreRefused(t *testing.T) {
+func TestServersThatAreUnfitForAQuorumAreRejected(t *testing.T) {
 	r := startRedlock(t, 3)
 	addrs := r.addrs()
 	for _, s := range r.servers { // New does not wait for a late server, which would then keep the next configuration

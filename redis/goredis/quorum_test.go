@@ -148,7 +148,7 @@ func virtualNodes(t *testing.T, n, mortal int) (nodes []quorum.Node, kill func()
 	return nodes, func() { killed.Store(true) }
 }
 
-func TestTheCasesOfAllStoresOnAQuorum(t *testing.T) {
+func TestAQuorumPassesTheSharedStoreTests(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it")
 	}

@@ -46,7 +46,7 @@ func (n repeating) Eval(ctx context.Context, script string, keys []string, args 
 }
 
 // The clock of miniredis stands still, so no pause can end a receipt.
-func TestARequestThatIsCarriedOutTwiceIsNoLoss(t *testing.T) {
+func TestARequestThatIsExecutedTwiceReportsNoLoss(t *testing.T) {
 	m := newMiniredis(t)
 	m.ClockTTL(false)
 	rdb := dialMiniredis(t, m.Dial)
@@ -149,7 +149,7 @@ func TestAUserWhoMayNotWriteReceiptsReleases(t *testing.T) {
 }
 
 // The server has its smallest limits. The keys are the longest, and each of their bytes is escaped.
-func TestWhatADeadClientLeavesEndsAndLetsTheServerRestart(t *testing.T) {
+func TestADeadClientsKeysExpireAndDoNotPreventARestart(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{
 		Args: strings.Fields("--proto-max-bulk-len 1mb --client-query-buffer-limit 1mb --appendonly yes --appendfsync always"),
 	})

@@ -64,7 +64,7 @@ func TestTokensRiseWhenFencesGoAndTheClockIsSetBack(t *testing.T) {
 	}
 }
 
-func TestHowLongAReleasedIDIsRemembered(t *testing.T) {
+func TestRetentionOfAReleasedIDDependsOnItsKind(t *testing.T) {
 	t.Parallel()
 	m, node := standingServer(t)
 	c := retaining(t, node, "", redis.RetainShort)
@@ -95,7 +95,7 @@ func TestHowLongAReleasedIDIsRemembered(t *testing.T) {
 	}
 }
 
-func TestAPeriodIsShownAlikeAndThenLeaves(t *testing.T) {
+func TestShortRetentionShowsThePeriodAndThenDeletesItsKeys(t *testing.T) {
 	t.Parallel()
 	m, node := standingServer(t)
 	for _, period := range []time.Duration{2 * time.Minute, 22 * time.Hour} {
@@ -165,7 +165,7 @@ func (n *shardingNode) EvalSHA(ctx context.Context, sha string, keys []string, a
 	return n.Node.EvalSHA(ctx, sha, keys, args...)
 }
 
-func TestAProxyThatRefusesTheSlotCounter(t *testing.T) {
+func TestFencesLastADayIfAProxyRejectsTheSlotCounter(t *testing.T) {
 	t.Parallel()
 	s := testserver.SharedRedis(t)
 	node := adapter.NewNode(newClient(t, s.Addr).rdb)

@@ -22,7 +22,7 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-func TestAForgetfulServerGetsTheScriptsAgain(t *testing.T) {
+func TestScriptsAreSentAgainAfterAScriptFlush(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := newClient(t, s.Addr)
 	claim := c.mutex("k")

@@ -87,7 +87,7 @@ func guardsWhileEvicting(t *testing.T, s *testserver.Redis) {
 	}
 }
 
-func TestDurabilityNamesWhatItLacks(t *testing.T) {
+func TestDurabilityErrorsNameTheMissingCommandOrPermission(t *testing.T) {
 	for _, test := range []struct {
 		name       string
 		args, word string

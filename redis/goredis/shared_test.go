@@ -116,7 +116,7 @@ func TestCallsReturnAtTheDeadline(t *testing.T) {
 
 func TestARequestIsSentOnce(t *testing.T) { redistest.SentOnce(t, with(goredis.Options{})) }
 
-func TestABrokenSubscriptionLosesNoCall(t *testing.T) {
+func TestABrokenSubscriptionLosesNoNotification(t *testing.T) {
 	t.Parallel()
 	redistest.BrokenSubscription(t, with(goredis.Options{}))
 }

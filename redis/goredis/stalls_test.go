@@ -261,7 +261,7 @@ func TestRenewalsShareBatchesDuringAFreeze(t *testing.T) {
 	})
 }
 
-func TestTheErrorsOfAScriptThatLeavesItsBatch(t *testing.T) {
+func TestAScriptThatLeavesItsBatchReportsItsOwnTimeoutOrCancellation(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		d := newDeployment(t, "cluster", 0, time.Millisecond)
 		n := d.connect(t)

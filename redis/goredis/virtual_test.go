@@ -151,7 +151,7 @@ func queueUp(t *testing.T, c *client, n int, ttl time.Duration) (wait func()) {
 	return all.Wait
 }
 
-func TestACrowdAsksSeldomAndOneIsWoken(t *testing.T) {
+func TestWaitersPollRarelyAndAReleaseWakesOnlyOne(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMiniredis(t)
 		holder, _, _ := countedClient(t, m)
@@ -250,7 +250,7 @@ func TestNothingIsRenewedAfterReleasesReturn(t *testing.T) {
 
 // A quick server becomes slow. The next acquire must wait for its answer. If it gave up and sent
 // another request, each would take the time of an answer more.
-func TestAFreeLockTakesOneRoundTripOverASlowWay(t *testing.T) {
+func TestAnUncontendedLockTakesOneRoundTripOnASlowNetwork(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		b, _, w := countedClient(t, newMiniredis(t))
 		c := newLocks(t, b.Backend, nil)
@@ -305,7 +305,7 @@ func TestALateRequestGrantsNothing(t *testing.T) {
 
 // The program's own commands take all connections of the pool. The lease can't be
 // renewed, and is over by its own clock before another holds.
-func TestAPoolThatIsTakenEndsTheLeaseInTime(t *testing.T) {
+func TestALeaseExpiresInTimeIfThePoolIsExhausted(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMiniredis(t)
 		rdb, _ := overWire(t, m, goredis.Options{PoolSize: 1, MaxActiveConns: 1, PipelinePoolSize: -1})

@@ -106,7 +106,7 @@ func TestAClusterIsRefused(t *testing.T) {
 	}
 }
 
-func TestWhatNoReplicaAcknowledgesIsUndone(t *testing.T) {
+func TestAGrantThatNoReplicaAcknowledgesIsUndone(t *testing.T) {
 	master := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0"}})
 	host, port, _ := strings.Cut(master.Addr, ":")
 	replica := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--replicaof", host, port, "--repl-diskless-sync-delay", "0"}})

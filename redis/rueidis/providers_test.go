@@ -17,7 +17,7 @@ func TestLocksWorkInFIPSMode(t *testing.T) {
 	redistest.FIPS(t, adapter.Opener())
 }
 
-func TestShortTroublesAreToldAsSuch(t *testing.T) {
+func TestTransientErrorsAreReportedAsTransient(t *testing.T) {
 	t.Parallel()
 	redistest.ShortTroubles(t, adapter.Opener())
 }

@@ -83,7 +83,7 @@ func TestARequestIsSentOnce(t *testing.T) {
 	redistest.SentOnce(t, with(o))
 }
 
-func TestABrokenSubscriptionLosesNoCall(t *testing.T) {
+func TestABrokenSubscriptionLosesNoNotification(t *testing.T) {
 	t.Parallel()
 	redistest.BrokenSubscription(t, with(rueidis.ClientOption{}))
 }

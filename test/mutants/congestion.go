@@ -8,7 +8,7 @@ func congestionMutants() []mutant {
 	}
 	lasting := suite{"internal/gather", "TestALastingCongestionDelaysABatchByTwoSeconds"}
 	freeze := suite{"redis/goredis", "TestHandshakesDoNotProlongAFreeze"}
-	rules := suite{"redis/goredis", "TestWhenPoolsAreCongested"}
+	rules := suite{"redis/goredis", "TestCongestionDependsOnPoolUseAndBatchLatency"}
 	sharing := suite{"internal/gather", "TestRequestsShareABatchWhileThePoolIsCongested"}
 	return []mutant{
 		in("requests queue in the pool", gather, "inFlight > 0 &&", "false &&", sharing),
@@ -28,6 +28,6 @@ func congestionMutants() []mutant {
 		in("late renewals dial a frozen master", batch, " && h.responsive()", "",
 			suite{"redis/goredis", "TestRenewalsShareBatchesDuringAFreeze"}),
 		in("a script gets another request's error", batch, "return unanswered(ctx)", "return context.Cause(ctx)",
-			suite{"redis/goredis", "TestTheErrorsOfAScriptThatLeavesItsBatch"}),
+			suite{"redis/goredis", "TestAScriptThatLeavesItsBatchReportsItsOwnTimeoutOrCancellation"}),
 	}
 }

@@ -29,7 +29,7 @@ func connectionMutants() []mutant {
 		in("a try is repeated without end", "waiter.go", "w.attempts == 1 && retry.Disconnected", "retry.Disconnected", try),
 		in("a repeated try leaves its first attempt behind", "waiter.go", "w.endHeld()", "w.answer.held", try),
 		in("a repeated try says that nothing was done", "waiter.go", "retry.Unknown(err)", "err", try),
-		in("the second copy decides", repeat, "&repeatedError{first, second}", "second", suite{"internal/coretest", "TestARepeatedForceReleaseDoesNotDenyItsFirstCopy"}),
+		in("the second copy decides", repeat, "&repeatedError{first, second}", "second", suite{"internal/coretest", "TestARetriedForceReleaseReportsAnUnknownOutcome"}),
 		in("Redlock forgets the first copy", "quorum/hold.go", "resent = true", "resent = false", suite{"quorum", "TestTheFirstCopyOfAResentAcquireIsWithdrawn"}),
 		in("go-redis keeps its closed connections", "redis/goredis/goredis.go", "n.dropClosedFor(ctx, key, err)", "", suite{"redis/goredis", "TestIdleConnectionsWereClosed"}),
 		in("rueidis keeps its closed connections", "redis/rueidis/rueidis.go", "n.dropClosed(ctx, c, r.answer.NonRedisError())", "", suite{"redis/rueidis", "TestIdleConnectionsWereClosed"}),

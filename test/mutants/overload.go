@@ -17,8 +17,8 @@ func standInMutants() []mutant {
 	return []mutant{
 		in("handover.go", "there is none", "head.ctx.Err() != nil", "false", "TestAnOverloadedMutexKeepsServing"),
 		in("handover.go", "another follows a store error", "head.ctx.Err() != nil", "true", "TestACallerGetsThePermanentErrorThatEndedAStandIn"),
-		in(file, "it starts although nobody gave up", "!q.headGaveUp,", "false,", "TestWithoutATimeoutEachHeadIsACaller"),
-		in(timing, "it starts for a waiter with time left", "time.Until(end) < w.waited()", "!end.IsZero()", "TestAWaiterWithMostOfItsTimeLeftIsItsOwnHead"),
+		in(file, "it starts although nobody gave up", "!q.headGaveUp,", "false,", "TestWithoutATimeoutEachCallerSendsItsOwnRequest"),
+		in(timing, "it starts for a waiter with time left", "time.Until(end) < w.waited()", "!end.IsZero()", "TestAWaiterWithMostOfItsTimeLeftGetsNoStandIn"),
 		in("handover.go", "any waiter's exit dismisses it", "if i == 0 {", "if true {", "TestCancelledCallersDoNotStarveAPatientOne"),
 		in(file, "it stays without waiters", "s.dismiss()\n\t\treturn", "return", inspect),
 		in(file, "it stays for other options", "!s.sameRequest(waiters[0])", "false", options),
@@ -43,7 +43,7 @@ func standInMutants() []mutant {
 		in("handover.go", "the observer misses its waiters", "w.reportWaiting(held)", "", "TestTheObserverHearsOfEveryCallerThatWaits"),
 		in("handover.go", "the observer misses its recipient", "w.reportWaiting(w.answer.held)", "", "TestTheObserverHearsOfEveryCallerThatWaits"),
 		in(timing, "one cancellation limits the hand-overs", " || !s.lostCaller", "", "TestOneCancellationDoesNotOverloadABusyClient"),
-		in("handover.go", "one timeout is never forgotten", "q.headGaveUp = false", "", "TestWithoutATimeoutEachHeadIsACaller"),
+		in("handover.go", "one timeout is never forgotten", "q.headGaveUp = false", "", "TestWithoutATimeoutEachCallerSendsItsOwnRequest"),
 		in("attempt.go", "its attempts have the full timeout", "w.standIn != nil", "false", "TestALostResponseBlocksTheKeyOnlyBriefly"),
 		in(timing, "its timeout stays short", "s.waited(), ", "", "TestASlowResponseDoesNotCostAPatientCallerItsPlace"),
 		in(timing, "ratio: it starts after a third of the wait", "time.Until(end) < w.waited()", "time.Until(end) < 2*w.waited()", "TestAStandInStartsAtHalfOfTheWait"),
@@ -70,7 +70,7 @@ func leavingMutants() []mutant {
 	}
 	const (
 		file  = "leave.go"
-		which = "TestWhichWaitersLeaveTheQueue"
+		which = "TestOnlySemaphoreWaitersOnASingleRoundTripStoreLeaveTheQueueEarly"
 		spell = "TestAWaiterIsServedAfterASlowSpell"
 	)
 	const stall, late = "TestOnlyWaitersThatCameAfterAStallLeave", "TestALateAttemptToLeaveReplacesTheWithdrawal"

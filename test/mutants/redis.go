@@ -1,9 +1,9 @@
 package main
 
 func redisMutants() []mutant {
-	twice := suite{"redis/goredis", "TestARequestThatIsCarriedOutTwiceIsNoLoss"}
-	told := suite{"redis/goredis", "TestAGrantThatAnotherCopyHasToldIsNotUndone"}
-	smaller := suite{"redis/goredis", "TestARequestFromBeforeADowngradeHearsOfIt"}
+	twice := suite{"redis/goredis", "TestARequestThatIsExecutedTwiceReportsNoLoss"}
+	told := suite{"redis/goredis", "TestAGrantThatADuplicateRequestHasReturnedIsNotUndone"}
+	smaller := suite{"redis/goredis", "TestARequestFromBeforeADowngradeGetsTheReducedUnits"}
 	scripts := suite{"redis/goredis", "TestScripts"}
 	rising := suite{"redis/goredis", "TestTokensRiseWhenFencesGoAndTheClockIsSetBack"}
 	leaving := suite{"redis/goredis", "TestReleasedKeysLeave"}
@@ -15,7 +15,7 @@ func redisMutants() []mutant {
 	outdated := suite{"redis/goredis", "TestAReleaseWithAnOutdatedTokenChangesNothing"}
 	lookalikes := suite{"redis/goredis", "TestServersThatAreOnlyLikeRedis"}
 	cluster := suite{"redis/goredis", "TestARentedCluster"}
-	survey := suite{"redis/internal/redisurl", "TestTwoStoresAreRefusedFromTheirAnswerUntilTheyAreOne"}
+	survey := suite{"redis/internal/redisurl", "TestHostsOfTwoStoresAreRejectedUntilTheyJoin"}
 	const oneStore = "redis/internal/redisurl/onestore.go"
 	rented := func(name, file, old, new string, s suite) mutant {
 		return mutant{"rented Redis: " + name, file, []change{{old, new}}, s}
@@ -48,11 +48,11 @@ func redisMutants() []mutant {
 		counter("the fast path shortens a fence above it", leave, " and string.sub(f, 1, 16) < high", "", scripts),
 		counter("a release shortens a fence above it", release, " or high - last < 0", "", scripts),
 		counter("the first keys lose their day", "redis/retention.go", "!b.first.admit(k.lock)", "true", leaving),
-		counter("a quorum uses it", "redis/slotcounter.go", "case ofQuorum(id),", "case false,", suite{"redis/goredis", "TestHowLongAReleasedIDIsRemembered"}),
+		counter("a quorum uses it", "redis/slotcounter.go", "case ofQuorum(id),", "case false,", suite{"redis/goredis", "TestRetentionOfAReleasedIDDependsOnItsKind"}),
 		counter("one refusal of a proxy hides all", "redis/slotcounter.go", "deniedAtOnce(first) && ", "",
 			suite{"redis/goredis", "TestAProxyThatRefusesOneSlotCounterHidesNoOther"}),
 		counter("a passing fault hides it", "redis/slotcounter.go", "failure.Code(again) == failure.Code(err)", "again == nil || err != nil",
-			suite{"redis/goredis", "TestAProxyThatRefusesTheSlotCounter"}),
+			suite{"redis/goredis", "TestFencesLastADayIfAProxyRejectsTheSlotCounter"}),
 		{"the fast path grants after an eviction", take, []change{{"if evicts and ", "if false and "}}, evictions},
 		{"acquire.lua grants after an eviction", phase + "eviction.lua", []change{{"at + #field", "at + #field - 1"}}, evictions},
 		{"a quorum may allow an eviction", "redis/redis.go", []change{{" || ofQuorum(c.ID)", ""}}, evictions},
@@ -94,6 +94,6 @@ func redisMutants() []mutant {
 			suite{"redis/goredis", "TestSlowStepsDoNotAddUpBeyondTheDeadline"}},
 		{"one node's confirmation hides a force from a release", "quorum/release.go", []change{{
 			"confirmed(votes) < b.majority()", "confirmed(votes) == 0"}},
-			suite{"quorum", "TestAReleaseTellsAForceThatOneNodeHasMissed"}},
+			suite{"quorum", "TestAReleaseReportsAForcedReleaseThatOneNodeHasMissed"}},
 	}
 }

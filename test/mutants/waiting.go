@@ -31,7 +31,7 @@ func waitingMutants() []mutant {
 		in("CLI: a failover ends the first wait", cli, " && !mayFailOver.Load()", "", failover),
 		in("CLI: a wrong address counts as a failover", cli, "r.MayFailOver(ctx, s.target)", "r.MayFailOver(ctx, s.target) || true", failover),
 		in("CLI: a sentinel with a password counts as down", discovery, " || answered(err)", "", responds),
-		in("Redis: expired claims are removed slowly", "redis/wait.go", "h.Left == 0", "false", suite{"redis", "TestPauseIsShortForThoseWhomNobodyCalls"}),
+		in("Redis: expired claims are removed slowly", "redis/wait.go", "h.Left == 0", "false", suite{"redis", "TestWaitersThatExpectNoNotificationPollSooner"}),
 		in("Redis: a full server seems to deny wake-ups", "redis/check.go", ` && failure.Code(err) != "OOM"`, "", suite{"redis/goredis", "TestCheckReportsAFullRedis8Once"}),
 		in("Node: expired claims are removed slowly", "clients/node/src/redis/wakeups.ts", "pause = 1;", "pause += 0;", suite{"test/clients", "TestTheNodePackage/redis-link.test.mjs"}),
 		in("Node: every nested read warns", node, "if (!watched.has(server)) ", "", nodeNested),

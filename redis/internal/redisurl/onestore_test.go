@@ -26,7 +26,7 @@ func parsed(t testing.TB, url string) *storeurl.URL {
 	return u
 }
 
-func TestTwoStoresAreRefusedFromTheirAnswerUntilTheyAreOne(t *testing.T) {
+func TestHostsOfTwoStoresAreRejectedUntilTheyJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var told sync.Map // a host without an entry is frozen
 		var asked atomic.Int32
@@ -119,7 +119,7 @@ func shardsAnswer(slots string) string {
 	return "*1\r\n*4\r\n+slots\r\n" + slots + "\r\n+nodes\r\n*1\r\n*2\r\n+id\r\n+1\r\n"
 }
 
-func TestAHostThatLeadsToNoLocksIsNoStore(t *testing.T) {
+func TestAHostWithoutAUsableMasterOrSlotsListsNoMembers(t *testing.T) {
 	const sentinel, cluster = "redis+sentinel://a/m", "redis+cluster://a"
 	const nodes = "-ERR unknown\r\n+1 a:1@2 myself,master - 0 0 1 connected"
 	for _, test := range []struct {

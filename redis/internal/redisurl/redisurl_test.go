@@ -14,7 +14,7 @@ func parse(text string) (*storeurl.URL, error) {
 	return storeurl.Parse(text, redisurl.Library{Check: func(*storeurl.URL) error { return nil }}.Opener())
 }
 
-func TestAPastedFormMeansTheSameAsACleanOne(t *testing.T) {
+func TestAPastedURLParsesLikeItsCanonicalForm(t *testing.T) {
 	for _, test := range []struct{ name, pasted, clean string }{
 		{"credentials as parameters", "redis://h/1?password=p&username=u", "redis://u:p@h/1"},
 		{"dbindex", "redis://h?password=p&dbindex=2", "redis://:p@h/2"},
@@ -47,7 +47,7 @@ func TestAPastedFormMeansTheSameAsACleanOne(t *testing.T) {
 	}
 }
 
-func TestAnAmbiguousFormSaysWhatToType(t *testing.T) {
+func TestAnAmbiguousURLIsRejectedWithAdvice(t *testing.T) {
 	for _, test := range []struct{ name, text, want string }{
 		{"several hosts", "redis://a,b", "redis+cluster://"},
 		{"second host as a parameter", "redis://a?addr=b:1", "redis+cluster://"},
