@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -20,41 +21,56 @@ func TestWhichRequestsRequireALeader(t *testing.T) {
 		_, err := r.write(t.Context(), nil, clientv3.OpDelete(r.names.line("k")))
 		return err
 	}
-	responses := map[byte]error{'n': rpctypes.ErrGRPCNoLeader, 't': rpctypes.ErrGRPCTimeout}
+
+	const leader, anyMember = "requires a leader", "accepts any member"
+	noLeader, timeout := rpctypes.ErrGRPCNoLeader, rpctypes.ErrGRPCTimeout
+
+	// The steps share one backend, and the last two continue the long election.
 	for _, step := range []struct {
 		name     string
 		members  int
 		request  func() error
-		failures string // the first responses
-		want     string // L for a request that requires a leader, and - for another
+		failures []error  // the first responses
+		want     []string // for each attempt
 		wantErr  error
 	}{
-		{"a single member", 1, write, "", "-", nil},
-		{"a healthy cluster", 2, write, "", "L", nil},
-		{"a cut-off member", 2, write, "n", "LL", nil},
-		{"a write with an unknown outcome", 2, write, "t", "L", rpctypes.ErrTimeout},
-		{"a repeatable request", 2, grant, "tt", "L--", nil},
-		{"a short election", 2, grant, "nnnn", "LLLL-", nil},
-		{"a long election begins", 2, write, "nnnnt", "LLLL-", rpctypes.ErrTimeout},
-		{"it ends", 2, write, "", "-", nil},
-		{"it has ended", 2, write, "", "L", nil},
+		{"a single member", 1, write, nil, []string{anyMember}, nil},
+		{"a healthy cluster", 2, write, nil, []string{leader}, nil},
+		{"a cut-off member", 2, write, []error{noLeader}, []string{leader, leader}, nil},
+		{"a write with an unknown outcome", 2, write, []error{timeout}, []string{leader}, rpctypes.ErrTimeout},
+		{"a repeatable request", 2, grant, []error{timeout, timeout}, []string{leader, anyMember, anyMember}, nil},
+		{
+			"a short election", 2, grant,
+			[]error{noLeader, noLeader, noLeader, noLeader},
+			[]string{leader, leader, leader, leader, anyMember}, nil,
+		},
+		{
+			"a long election begins", 2, write,
+			[]error{noLeader, noLeader, noLeader, noLeader, timeout},
+			[]string{leader, leader, leader, leader, anyMember}, rpctypes.ErrTimeout,
+		},
+		{"the long election ends", 2, write, nil, []string{anyMember}, nil},
+		{"after the long election", 2, write, nil, []string{leader}, nil},
 	} {
-		r.client.SetEndpoints([]string{r.addr, r.addr}[:step.members]...)
-		got := ""
-		r.intercept(func(ctx context.Context, _, _ any, send func() error) error {
-			if md, _ := metadata.FromOutgoingContext(ctx); len(md.Get(rpctypes.MetadataRequireLeaderKey)) > 0 {
-				got += "L"
-			} else {
-				got += "-"
+		t.Run(step.name, func(t *testing.T) {
+			r.client.SetEndpoints([]string{r.addr, r.addr}[:step.members]...)
+			var got []string
+			r.intercept(func(ctx context.Context, _, _ any, send func() error) error {
+				if md, _ := metadata.FromOutgoingContext(ctx); len(md.Get(rpctypes.MetadataRequireLeaderKey)) > 0 {
+					got = append(got, leader)
+				} else {
+					got = append(got, anyMember)
+				}
+				if len(got) <= len(step.failures) {
+					return step.failures[len(got)-1]
+				}
+				return send()
+			})
+
+			if err := step.request(); !slices.Equal(got, step.want) || !errors.Is(err, step.wantErr) {
+				t.Errorf("got %q and %v, want %q and %v", got, err, step.want, step.wantErr)
 			}
-			if len(got) <= len(step.failures) {
-				return responses[step.failures[len(got)-1]]
-			}
-			return send()
 		})
-		if err := step.request(); got != step.want || !errors.Is(err, step.wantErr) {
-			t.Errorf("%s: got %s and %v, want %s and %v", step.name, got, err, step.want, step.wantErr)
-		}
 	}
 }
 

@@ -3,6 +3,7 @@ package record_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -43,53 +44,64 @@ func TestReadersRecoverAfterOneWrite(t *testing.T) {
 
 // The first waiter has room and never takes it, as if all its swaps failed.
 func TestHowLongSharesPassAWaiterThatHasRoom(t *testing.T) {
+	granted := func(tries int) []string { return slices.Repeat([]string{"granted"}, tries) }
+	held := func(tries int) []string { return slices.Repeat([]string{"held"}, tries) }
+
 	for _, tc := range []struct {
 		name             string
 		weight, capacity int
 		after            time.Duration
-		want             string // for a try in each half second: granted, or held
+		want             []string // for a try in each half second
 	}{
-		{"reader", 1, driver.Unlimited, 0, "gggggggggggg"},
-		{"permit", 1, 10, 0, "ghhhgggggggh"},
-		{"weight", 2, 10, 0, "ghhhhhhhhhhh"},
-		{"weight whose place was not renewed", 2, 10, 25 * time.Second, "h"},
+		{"reader", 1, driver.Unlimited, 0, granted(12)},
+		{"permit", 1, 10, 0, slices.Concat(granted(1), held(3), granted(7), held(1))},
+		{"weight", 2, 10, 0, slices.Concat(granted(1), held(11))},
+		{"weight whose place was not renewed", 2, 10, 25 * time.Second, held(1)},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			b := record.New(newServer(), traits)
-			share := func(weight int) driver.Claim {
-				c := mutex("k", time.Minute)
-				c.Weight, c.Capacity = weight, tc.capacity
-				return c
-			}
-			writer, head := acquire(t, b, mutex("k", time.Minute)), share(tc.weight)
-			head.Queue = true
-			if _, err := b.Acquire(t.Context(), head); !errors.Is(err, driver.ErrHeld) {
-				t.Fatal(err)
-			}
-			time.Sleep(time.Second + tc.after)
-			if err := b.Release(t.Context(), writer); err != nil {
-				t.Fatal(err)
-			}
-			got := ""
-			for range tc.want {
-				c, next := share(1), time.After(500*ms)
-				ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
-				ready := b.Wait(ctx, c, nil) == nil
-				cancel()
-				_, err := b.Acquire(t.Context(), c)
-				if ready != (err == nil) {
-					t.Errorf("%s: Wait reports ready = %v, but Acquire returns %v", tc.name, ready, err)
+		t.Run(tc.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := record.New(newServer(), traits)
+				share := func(weight int) driver.Claim {
+					c := mutex("k", time.Minute)
+					c.Weight, c.Capacity = weight, tc.capacity
+					return c
 				}
-				got += map[bool]string{true: "g", false: "h"}[err == nil]
-				if err := b.Release(t.Context(), c); err != nil {
+				writer, head := acquire(t, b, mutex("k", time.Minute)), share(tc.weight)
+				head.Queue = true
+				if _, err := b.Acquire(t.Context(), head); !errors.Is(err, driver.ErrHeld) {
 					t.Fatal(err)
 				}
-				<-next
-			}
-			if got != tc.want {
-				t.Errorf("%s: got %s, want %s", tc.name, got, tc.want)
-			}
-			acquire(t, b, head)
+				time.Sleep(time.Second + tc.after)
+				if err := b.Release(t.Context(), writer); err != nil {
+					t.Fatal(err)
+				}
+
+				var got []string
+				for range tc.want {
+					c, next := share(1), time.After(500*ms)
+					ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
+					ready := b.Wait(ctx, c, nil) == nil
+					cancel()
+					_, err := b.Acquire(t.Context(), c)
+					if ready != (err == nil) {
+						t.Errorf("Wait reports ready = %v, but Acquire returns %v", ready, err)
+					}
+					if err == nil {
+						got = append(got, "granted")
+					} else {
+						got = append(got, "held")
+					}
+					if err := b.Release(t.Context(), c); err != nil {
+						t.Fatal(err)
+					}
+					<-next
+				}
+
+				if !slices.Equal(got, tc.want) {
+					t.Errorf("got %v, want %v", got, tc.want)
+				}
+				acquire(t, b, head)
+			})
 		})
 	}
 }

@@ -1,31 +1,38 @@
 package throttle_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/pawlock/pawl/internal/throttle"
 )
 
 func TestWhichRefusalsCount(t *testing.T) {
+	// A refusal has the version that the write expected, and the version that the next read showed.
+	type refusal struct{ expected, read string }
+	unchanged := func(version string) refusal { return refusal{version, version} }
+	changed := func(from, to string) refusal { return refusal{from, to} }
+
 	for name, tt := range map[string]struct {
 		loads    bool
-		refusals string // each has the version of the write, and that of the read after it
+		refusals []refusal
 		want     int
 	}{
-		"an outage":                     {true, "aa aa aa aa", 1},
-		"an outage after an old load":   {false, "ab bb bb bb", 1},
-		"a rival is first after it":     {true, "aa aa ab bb", 2},
-		"writes pass between refusals":  {false, "ab bc cd", 3},
-		"a rival writes after our load": {true, "ab bb bb", 3},
+		"an outage":                        {true, []refusal{unchanged("v1"), unchanged("v1"), unchanged("v1"), unchanged("v1")}, 1},
+		"an outage after an old load":      {false, []refusal{changed("v1", "v2"), unchanged("v2"), unchanged("v2"), unchanged("v2")}, 1},
+		"a rival is first after an outage": {true, []refusal{unchanged("v1"), unchanged("v1"), changed("v1", "v2"), unchanged("v2")}, 2},
+		"writes pass between refusals":     {false, []refusal{changed("v1", "v2"), changed("v2", "v3"), changed("v3", "v4")}, 3},
+		"a rival writes after our load":    {true, []refusal{changed("v1", "v2"), unchanged("v2"), unchanged("v2")}, 3},
 	} {
-		var c throttle.Counter
-		ctx := c.Begin(t.Context(), tt.loads)
-		for _, r := range strings.Fields(tt.refusals) {
-			throttle.Note(ctx, r[:1], r[1:])
-		}
-		if got := c.Count(); got != tt.want {
-			t.Errorf("%s: got %d, want %d", name, got, tt.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			var c throttle.Counter
+			ctx := c.Begin(t.Context(), tt.loads)
+			for _, r := range tt.refusals {
+				throttle.Note(ctx, r.expected, r.read)
+			}
+
+			if got := c.Count(); got != tt.want {
+				t.Errorf("got %d, want %d", got, tt.want)
+			}
+		})
 	}
 }
