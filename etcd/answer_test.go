@@ -149,7 +149,7 @@ func TestAFailedReleaseHidesNoLoss(t *testing.T) {
 }
 
 // etcd can't refuse a put that arrives after its caller has given up. Here nobody withdraws the claim.
-func TestALatePutIsNeverToldAndEndsByItsTTL(t *testing.T) {
+func TestALatePutIsNotReportedAsAGrantAndExpires(t *testing.T) {
 	r := newRig(t)
 	c, o := r.claim("k"), r.other()
 	c.TTL = 15 * time.Second // outlasts a stall of the machine

@@ -232,7 +232,7 @@ func TestARepeatElsewhereLeavesNothing(t *testing.T) {
 	})
 }
 
-func TestABeatenTryNeedsNoMove(t *testing.T) {
+func TestATryThatLosesARaceToAReaderIsGrantedInSevenRequests(t *testing.T) {
 	r := newRig(t)
 	o := r.other()
 	r.must(r.checkVersion(t.Context()))

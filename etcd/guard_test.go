@@ -164,7 +164,7 @@ func TestAClaimThatHasEndedIsNotGranted(t *testing.T) {
 	})
 }
 
-func TestTokensRiseAndStay(t *testing.T) {
+func TestTokensExceedTheFloorAndAreStableAcrossRetries(t *testing.T) {
 	const floor = 1 << 40
 	raise := func(r *rig, c driver.Claim, floor uint64) {
 		c.Floor = floor

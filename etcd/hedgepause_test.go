@@ -15,7 +15,7 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-func TestWhenCopiesAreSent(t *testing.T) {
+func TestHedgedRequestsBackOffWhileAllMembersAreSlow(t *testing.T) {
 	const s, silent = time.Second, time.Hour
 	type request struct {
 		after, timeout time.Duration
@@ -73,7 +73,7 @@ func TestWhenCopiesAreSent(t *testing.T) {
 }
 
 // After a slow election, each request goes to the frozen member first.
-func TestAHolderGetsPastAFrozenMemberInACalm(t *testing.T) {
+func TestARenewalGetsPastAFrozenMemberDuringAHedgePause(t *testing.T) {
 	r := newRig(t)
 	c := r.take(r.claim("k"))
 	r.hedgeDelay = func(_ context.Context, n int) time.Duration { return 10 * time.Millisecond << min(n, 8) }
@@ -96,7 +96,7 @@ func TestAHolderGetsPastAFrozenMemberInACalm(t *testing.T) {
 	}
 }
 
-func TestACalmHidesNoRefusedConnection(t *testing.T) {
+func TestARefusedConnectionIsReportedDuringAHedgePause(t *testing.T) {
 	r := newRig(t)
 	proxy := testserver.StartProxy(t, r.addr)
 	proxy.Refuse()

@@ -85,7 +85,7 @@ func payFor(ctx context.Context, client *clientv3.Client, lease *pawl.Lease) err
 	return err
 }
 
-func TestTheTransactionOfTheDocument(t *testing.T) {
+func TestTheDocumentedTransactionCommitsOnlyWhileTheLockIsHeld(t *testing.T) {
 	t.Parallel()
 	store := connect(t, testserver.SharedEtcd(t, false).Addr)
 	lease := mustAcquire(t, newClient(t, etcd.New(store, nil), time.Minute).Mutex("invoice/42"))
@@ -100,7 +100,7 @@ func TestTheTransactionOfTheDocument(t *testing.T) {
 
 // A transaction of a holder that has lost its lease changes nothing, whether the
 // lock is free, another's, or its own again; one of the holder does.
-func TestOnlyTheHoldersTransactionIsMade(t *testing.T) {
+func TestOnlyTheHoldersTransactionCommits(t *testing.T) {
 	releases(t, func(t *testing.T, current bool) {
 		server := testserver.SharedEtcd(t, current)
 		store := connect(t, server.Addr)

@@ -41,7 +41,7 @@ func endsIn(d time.Duration) func(*record) {
 	return func(rec *record) { rec.Until = time.Now().Add(d).UnixMicro() }
 }
 
-func TestADateCountsAfterARestart(t *testing.T) {
+func TestWallClockExpiryAppliesAfterARestart(t *testing.T) {
 	t.Parallel()
 	for _, current := range []bool{false, true} {
 		server := testserver.StartEtcd(t, testserver.EtcdOptions{Current: current})[0]
@@ -64,14 +64,14 @@ func TestADateCountsAfterARestart(t *testing.T) {
 }
 
 // A cluster that is restored from a snapshot begins with a low term.
-func TestADateCountsAfterARestore(t *testing.T) {
+func TestWallClockExpiryAppliesAfterARestore(t *testing.T) {
 	r := newRig(t)
 	r.edit(r.keep(r.try("k")), endsIn(-time.Hour), func(rec *record) { rec.RaftTerm = 1 << 40 })
 	r.take(r.try("k"))
 }
 
 // Keep is what remains of a period after the job, so the job's length must not be subtracted again.
-func TestADateIsMeasuredFromTheRelease(t *testing.T) {
+func TestWallClockExpiryIsMeasuredFromTheRelease(t *testing.T) {
 	const job, keep = 5 * time.Hour, 19 * time.Hour
 	r := newRig(t)
 	c := r.take(r.try("k"))
@@ -87,7 +87,7 @@ func TestADateIsMeasuredFromTheRelease(t *testing.T) {
 	}
 }
 
-func TestADateEndsNoOtherClaim(t *testing.T) {
+func TestWallClockExpiryAppliesOnlyToKeptClaimsOfThisVersion(t *testing.T) {
 	r := newRig(t)
 	for key, change := range map[string]func(*record){
 		"not released":       func(rec *record) { rec.Kept = false },
@@ -102,7 +102,7 @@ func TestADateEndsNoOtherClaim(t *testing.T) {
 	}
 }
 
-func TestALateDeletionByDateSparesANewHolder(t *testing.T) {
+func TestALateDeletionByWallClockExpirySparesANewHolder(t *testing.T) {
 	r := newRig(t)
 	o, c := r.other(), r.try("k")
 	o.edit(o.keep(c), beforeElection, endsIn(-time.Hour))
@@ -114,7 +114,7 @@ func TestALateDeletionByDateSparesANewHolder(t *testing.T) {
 	o.renewed(c)
 }
 
-func TestADateThatCountsCapsTheTimeLeft(t *testing.T) {
+func TestWallClockExpiryCapsTheTimeLeft(t *testing.T) {
 	r := newRig(t)
 	c := r.keep(r.try("k"))
 	for date, want := range map[time.Duration]time.Duration{time.Hour: time.Hour, 48 * time.Hour: 24 * time.Hour, -time.Hour: time.Millisecond} {
@@ -142,7 +142,7 @@ func TestADateThatCountsCapsTheTimeLeft(t *testing.T) {
 	}
 }
 
-func TestADateThatCountsEndsAWait(t *testing.T) {
+func TestWallClockExpiryEndsAWait(t *testing.T) {
 	for _, who := range []string{"once", "writer", "reader", "crowd"} {
 		t.Run(who, func(t *testing.T) {
 			r := newRig(t)
@@ -169,7 +169,7 @@ func TestADateThatCountsEndsAWait(t *testing.T) {
 }
 
 // The others in a crowd delete nothing, so they would ask again and again.
-func TestADateWakesOnlyTheFirstWaiter(t *testing.T) {
+func TestWallClockExpiryWakesOnlyTheFirstWaiter(t *testing.T) {
 	r := newRig(t)
 	r.mirrored("k")
 	kept := r.keep(r.try("k"))

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-func TestWhichRequestsRequireALeader(t *testing.T) {
+func TestAClusterRequestFirstRequiresALeaderExceptInAnElection(t *testing.T) {
 	r := newRig(t)
 	grant := func() error {
 		_, _, err := r.grant(t.Context(), clientv3.NoLease, 60)

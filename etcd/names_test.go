@@ -9,7 +9,7 @@ import (
 )
 
 // One name is a path prefix of another. Names are data, whatever is in them.
-func TestNamesNeverMeet(t *testing.T) {
+func TestKeyPrefixesOfDifferentLocksNeverOverlap(t *testing.T) {
 	n := names{"p/"}
 	locks := []string{"a", "a/b", "a/", "/", "a//b", "a%", "a%2Fb", "%", "%25", "%pawl", "%pawl/notice/a", "a/b/c", "pawl", ""}
 	for _, x := range locks {
@@ -40,7 +40,7 @@ func TestAPlainNameIsItsOwnKey(t *testing.T) {
 	}
 }
 
-func TestTheLeaseOfAClaimIsItsOwn(t *testing.T) {
+func TestLeaseIDsAreStableAndDifferBetweenClaims(t *testing.T) {
 	seen := make(map[clientv3.LeaseID]string)
 	for _, c := range [][2]string{{"a", "b"}, {"ab", ""}, {"", "ab"}, {"a", "c"}, {"b", "a"}, {"1/a", "b"}} {
 		id := leaseID(c[0], c[1])

@@ -113,7 +113,7 @@ func TestACallThatABusyServerRefusesSaysSo(t *testing.T) {
 }
 
 // If the key can't be read after a refusal, the outcome is unknown. A withdrawal settles it.
-func TestARefusalThatNoReadConfirmsIsADoubt(t *testing.T) {
+func TestAnUnconfirmedRejectionIsAnUnknownOutcome(t *testing.T) {
 	r := newRig(t)
 	c := r.try("k")
 	r.busyAfterWrite(true, func(func() error) error { return rpctypes.ErrGRPCRequestTooManyRequests })

@@ -15,7 +15,7 @@ import (
 
 // Three operators force the same holder in the same microsecond with the same words:
 // one has done it, the others are told that it has gone.
-func TestForcingTwiceIsToldApart(t *testing.T) {
+func TestOnlyOneOfSeveralIdenticalForcedReleasesSucceeds(t *testing.T) {
 	r := newRig(t)
 	c := r.take(r.claim("k"))
 	outcomes := make(chan error, 3)

@@ -16,7 +16,7 @@ import (
 )
 
 // Each answer takes longer than the backend waits before it asks another member.
-func TestASlowAnswerCounts(t *testing.T) {
+func TestAResponseSlowerThanTheHedgeDelayIsAccepted(t *testing.T) {
 	b := newRig(t)
 	b.intercept(func(ctx context.Context, _, _ any, send func() error) error {
 		err := send()

@@ -85,7 +85,7 @@ func TestACrowdReadsItsQueueOnce(t *testing.T) {
 	t.Logf("%d scans, %d claims", scans.Load(), read.Load())
 }
 
-func TestAFloorCountsInACrowd(t *testing.T) {
+func TestTokensExceedTheFloorUnderContention(t *testing.T) {
 	r := newRig(t)
 	claims := r.lineUp(6, 3)
 	claims[2].Floor = 1 << 40
@@ -96,7 +96,7 @@ func TestAFloorCountsInACrowd(t *testing.T) {
 }
 
 // The last waiter is granted from a read of the queue that is older than the grant before it.
-func TestACandidateThatWasPassedIsNoTokenInACrowd(t *testing.T) {
+func TestTokensIncreaseDespiteAStaleCandidateUnderContention(t *testing.T) {
 	r := newRig(t)
 	claims := r.lineUp(4, 1)
 	r.serve(claims[:3], 1)
@@ -108,7 +108,7 @@ func TestACandidateThatWasPassedIsNoTokenInACrowd(t *testing.T) {
 	}
 }
 
-func TestAMirrorDecidesNothing(t *testing.T) {
+func TestGrantsAreCorrectWhenTheMirrorMissesEvents(t *testing.T) {
 	t.Parallel()
 	// watching returns when the mirror has read the queue, so that it needs its watch for the rest.
 	watching := func(r *rig) *mirror {

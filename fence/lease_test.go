@@ -102,7 +102,7 @@ func TestReadersDoNotFenceEachOther(t *testing.T) {
 	})
 }
 
-func TestAContextWithoutATokenIsNoHold(t *testing.T) {
+func TestAWriteWithoutATokenIsRejected(t *testing.T) {
 	err := fence.Do(t.Context(), new(fence.Memory), "db", func(context.Context) error {
 		t.Error("the write was called")
 		return nil

@@ -51,7 +51,7 @@ func TestConformance(t *testing.T) {
 
 // A write that has changed nothing leaves the resource as it was, and those who wait for it
 // still take turns.
-func TestAWriteOfNothingIsForgotten(t *testing.T) {
+func TestAWriteThatChangesNothingStoresNoToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, writing := new(fence.Memory), 0
 		nothing := func(context.Context) error {

@@ -39,7 +39,7 @@ func unprivileged(t *testing.T, f func()) {
 	}
 }
 
-func TestFilesAreTheOwnersAlone(t *testing.T) {
+func TestFilesAreAccessibleOnlyToTheirOwner(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "state", "locks")
 	b := open(t, dir)
 	acquire(t, b, mutex("k", "a"))
@@ -118,7 +118,7 @@ func TestUsersWhoShareADirectoryExcludeEachOther(t *testing.T) {
 	}
 }
 
-func TestRootLocksNobodyOutOfHisDirectory(t *testing.T) {
+func TestRootLocksNoUserOutOfTheirDirectory(t *testing.T) {
 	dir, locks := locksOf(t, alice, alice, 0o700)
 	acquire(t, open(t, locks), mutex("k", "root"))
 	if got := acquireAs(t, dir, "k", alice); got != driver.ErrHeld.Error() {

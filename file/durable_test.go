@@ -13,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/file"
 )
 
-func TestTokensAreOnDiskBeforeTheyAreToldAndNothingElseCostsAFlush(t *testing.T) {
+func TestTokensAreOnDiskBeforeTheyAreReturnedAndNothingElseCostsAFlush(t *testing.T) {
 	dir := t.TempDir()
 	b := newMachine("boot").open(t, dir)
 	var flushed []string // the record at each flush

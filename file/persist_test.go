@@ -160,7 +160,7 @@ func TestTheLongestKeepOutlivesAReboot(t *testing.T) {
 }
 
 // Of the sectors that were written since the last flush, a power cut leaves any on the disk.
-func TestAPowerCutLeavesWhatWasToldOrWhatWasAsked(t *testing.T) {
+func TestAPowerCutLeavesTheAcknowledgedOrTheRequestedState(t *testing.T) {
 	dir, copied, m := inMemory(t), inMemory(t), newMachine("boot")
 	b, rebooted := m.open(t, dir), m.reboot(0).open(t, copied)
 	c, waiter := lasting("a"), mutex("k", "w")

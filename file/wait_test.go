@@ -34,7 +34,7 @@ func waitFor(t *testing.T, b driver.Backend, c driver.Claim) <-chan error {
 	return done
 }
 
-func TestWaitEndsWhen(t *testing.T) {
+func TestWaitEndsWhenTheHolderOrItsRecordIsGone(t *testing.T) {
 	for name, happens := range map[string]func(b driver.Backend, holder driver.Claim, path string) error{
 		"the_holder_releases": func(b driver.Backend, holder driver.Claim, path string) error {
 			return b.Release(context.Background(), holder)

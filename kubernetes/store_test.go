@@ -35,7 +35,7 @@ func TestAFreeKeyTakesTwoRequests(t *testing.T) {
 }
 
 // docs/reference/limits.md has these numbers.
-func TestTheMostWaitersOfALease(t *testing.T) {
+func TestALeaseFitsTheDocumentedNumberOfWaiters(t *testing.T) {
 	testserver.Needs(t, testserver.NoRaceDetector)
 	for label, want := range map[int]int{64: 330, driver.MaxLabel: 120} {
 		synctest.Test(t, func(t *testing.T) {
@@ -136,7 +136,7 @@ func answering(code int, body string, header ...string) roundTripper {
 	}
 }
 
-func TestAnswersThatAreNoLease(t *testing.T) {
+func TestUnexpectedResponsesAreClassifiedAndExplained(t *testing.T) {
 	for _, test := range []struct {
 		verb   string
 		answer roundTripper

@@ -138,7 +138,7 @@ func TestALateRequestIsRefused(t *testing.T) {
 	})
 }
 
-func TestStoresAreApart(t *testing.T) {
+func TestSeparateStoresShareNoLocks(t *testing.T) {
 	shared := new(memory.Store)
 	take(t, memory.New(shared), mutex("k", time.Minute))
 	if _, err := memory.New(shared).Acquire(t.Context(), mutex("k", time.Minute)); !errors.Is(err, driver.ErrHeld) {
@@ -177,7 +177,7 @@ func TestForgottenKeysKeepTheirOrder(t *testing.T) {
 
 // Many goroutines, one key, a plain counter that only the lock protects: the
 // race detector sees what the lock lets through.
-func TestTheLockOrdersMemory(t *testing.T) {
+func TestTheLockPreventsDataRaces(t *testing.T) {
 	const workers, each = 8, 50
 	b := memory.New(nil)
 	counter := 0

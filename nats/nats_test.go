@@ -91,7 +91,7 @@ func mutex(key string) driver.Claim {
 }
 
 // The server deletes a key that nobody uses any more, and each message that another replaced.
-func TestOneMessageThatEndsIsLeftOfAReleasedKey(t *testing.T) {
+func TestAReleasedKeyLeavesOneExpiringMessage(t *testing.T) {
 	t.Parallel()
 	nc := dial(t, testserver.StartNATS(t, 1)[0].Addr)
 	b := nats.New(nc, nil)
@@ -127,7 +127,7 @@ func TestOneMessageThatEndsIsLeftOfAReleasedKey(t *testing.T) {
 }
 
 // Others may have made a bucket with that name, from which a server can read old records.
-func TestTheBucketOfAnotherIsRefused(t *testing.T) {
+func TestAForeignBucketIsRejected(t *testing.T) {
 	t.Parallel()
 	nc := dial(t, testserver.StartNATS(t, 1)[0].Addr)
 	js, err := jetstream.New(nc, jetstream.WithDefaultTimeout(noHurry))
@@ -156,7 +156,7 @@ func (js closedBehindWrite) PublishMsg(ctx context.Context, m *natsgo.Msg, optio
 	return ack, err
 }
 
-func TestAWriteBeforeACloseIsNotDenied(t *testing.T) {
+func TestAWriteBeforeACloseIsNotReportedAsRejected(t *testing.T) {
 	t.Parallel()
 	for _, answers := range []bool{true, false} {
 		js, err := jetstream.New(dial(t, testserver.SharedNATS(t).Addr), jetstream.WithDefaultTimeout(noHurry))

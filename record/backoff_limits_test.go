@@ -65,7 +65,7 @@ func readers(t *testing.T, b *bucket, n int, ttl time.Duration) (c driver.Claim)
 	return c
 }
 
-func TestWhenAWaiterBacksOff(t *testing.T) {
+func TestAWaiterBacksOffOnlyUnderHeavyContention(t *testing.T) {
 	for name, test := range map[string]struct {
 		holders, waiters int // beside the rival
 		label            string
@@ -102,7 +102,7 @@ func TestWhenAWaiterBacksOff(t *testing.T) {
 	}
 }
 
-func TestAHolderBacksOffOnlyAmongMany(t *testing.T) {
+func TestAHolderBacksOffOnlyAmongManyHolders(t *testing.T) {
 	for holders, want := range map[int]bool{7: false, 8: true} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBucket()

@@ -211,7 +211,7 @@ func queued() driver.Claim {
 }
 
 // Each loses ten swaps of 300 ms, and then wins one.
-func TestWhoNeverBacksOff(t *testing.T) {
+func TestASoleHolderTheNextWaiterAndADistantClientNeverBackOff(t *testing.T) {
 	for name, test := range map[string]struct {
 		holds, waits   bool
 		others, writes int // waiters behind it; writes of the rival during one swap

@@ -105,7 +105,7 @@ func TestASlowCommitIsNoHolder(t *testing.T) {
 	})
 }
 
-func TestOneWhoGivesUpFailsNobodyElse(t *testing.T) {
+func TestACallersTimeoutDoesNotFailASharedSwap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := record.New(slow{&counter{server: newServer()}, time.Second}, traits)
 		var all sync.WaitGroup

@@ -120,7 +120,7 @@ var costs = map[string]func(*testing.T, connector) float64{
 }
 
 // This is a benchmark, but only a test can have virtual time.
-func TestEachRuleOfThePolicyPays(t *testing.T) {
+func TestEachPacingRuleLowersItsCost(t *testing.T) {
 	if *figures == 0 {
 		t.Skip("give -figures 5")
 	}
@@ -149,7 +149,7 @@ func TestEachRuleOfThePolicyPays(t *testing.T) {
 }
 
 // The figure of readAhead.
-func TestTheSlowestStoreThatKeepsALease(t *testing.T) {
+func TestALeaseSurvivesRoundTripsOfAFifthOfItsTTL(t *testing.T) {
 	if *figures == 0 {
 		t.Skip("give -figures 5")
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/pawlock/pawl/record"
 )
 
-func TestARememberedRecordDecidesNothing(t *testing.T) {
+func TestAStaleCachedRecordNeitherGrantsNorRejects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer()
 		a, b := record.New(s, traits), record.New(s, traits)
@@ -89,7 +89,7 @@ func TestARecordOutlastsItsClaimsAndTokens(t *testing.T) {
 	})
 }
 
-func TestOnlyAHolderHolds(t *testing.T) {
+func TestHoldsAcceptsOnlyACurrentHolder(t *testing.T) {
 	s := newServer()
 	b := record.New(s, traits)
 	held, waits := acquire(t, b, mutex("k", time.Hour)), mutex("k", time.Hour)

@@ -97,7 +97,7 @@ func TestEachWriteOfAnObjectMayArriveTwice(t *testing.T) {
 	})
 }
 
-func TestAnAcquireWithoutAnAnswer(t *testing.T) {
+func TestAnAcquireWithoutAResponseIsSafeIfItArrivesLate(t *testing.T) {
 	// unanswered returns the write of an Acquire, which the test may still carry out.
 	unanswered := func(t *testing.T, s *bucket, c driver.Claim) (b driver.Backend, arrive func() (string, error)) {
 		o := &interceptedObjects{Objects: s}
@@ -235,7 +235,7 @@ func renewForeign(s *bucket, id string) {
 	})
 }
 
-func TestAForeignHolder(t *testing.T) {
+func TestAForeignHolderIsRespectedAndListed(t *testing.T) {
 	busy := func(t *testing.T, b driver.Backend, c driver.Claim) *driver.HeldError {
 		t.Helper()
 		_, err := b.Acquire(t.Context(), c)

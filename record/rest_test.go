@@ -115,7 +115,7 @@ func newRestingKey(t *testing.T, gap, end time.Duration, claims ...driver.Claim)
 	return k
 }
 
-func TestHowLongAKeyRests(t *testing.T) {
+func TestABusyKeyPausesAcquiresOnlyForOtherHoldersOrClients(t *testing.T) {
 	withTTL := func(ttl time.Duration) []driver.Claim {
 		c := share()
 		c.TTL = ttl
@@ -158,7 +158,7 @@ func TestHowLongAKeyRests(t *testing.T) {
 }
 
 // In each case the key rests until 200 ms after its last write, for a holder of a share.
-func TestWhatARestMeansToARequest(t *testing.T) {
+func TestAPauseOfABusyKeyDelaysOnlyWritesThatCanWait(t *testing.T) {
 	writer := func(queue bool, ttl time.Duration) driver.Claim {
 		c := mutex("k", ttl)
 		c.Queue = queue
@@ -202,7 +202,7 @@ func TestWhatARestMeansToARequest(t *testing.T) {
 	}
 }
 
-func TestAWithdrawalRestsAndAReleaseDoesNot(t *testing.T) {
+func TestAPauseOfABusyKeyDelaysAWithdrawalButNotARelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		released, withdrawn := share(), share()
 		k := newRestingKey(t, 10*ms, time.Second, share(), withdrawn)

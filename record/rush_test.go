@@ -91,7 +91,7 @@ func (r *rush) start(t *testing.T, clients int, trip time.Duration) (stop func()
 	return r.Start(t, backends)
 }
 
-func TestWhatAHandOverCosts(t *testing.T) {
+func TestAHandOverStaysWithinItsRoundTripAndRequestBudget(t *testing.T) {
 	testserver.Needs(t, testserver.NoRaceDetector)
 	const trip, period = 5 * ms, 4 * time.Second
 	for _, clients := range []int{8, 32} {
@@ -140,7 +140,7 @@ func (s *lostSwap) SwapOrLoad(ctx context.Context, key, old string, w record.Wri
 	return "", found, err
 }
 
-func TestAFailedSwapBringsTheRecord(t *testing.T) {
+func TestAFailedSwapThatReturnsTheCurrentRecordSavesALoad(t *testing.T) {
 	for name, test := range map[string]struct {
 		found func(old record.Record) *record.Record
 		loads int

@@ -43,7 +43,7 @@ func TestReadersRecoverAfterOneWrite(t *testing.T) {
 }
 
 // The first waiter has room and never takes it, as if all its swaps failed.
-func TestHowLongSharesPassAWaiterThatHasRoom(t *testing.T) {
+func TestSharesPassAStalledWaiterOnlyAsItsKindAllows(t *testing.T) {
 	granted := func(tries int) []string { return slices.Repeat([]string{"granted"}, tries) }
 	held := func(tries int) []string { return slices.Repeat([]string{"held"}, tries) }
 

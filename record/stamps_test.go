@@ -146,7 +146,7 @@ func endsAfter(t *testing.T, writer, reader errorOfClock, server func(since time
 	return after
 }
 
-func TestWhenANewProcessSeesTheEnd(t *testing.T) {
+func TestANewProcessSeesAnExpiryAtTheExpectedTimeUnderClockSkew(t *testing.T) {
 	const day = 24 * time.Hour
 	right := func(time.Duration) time.Duration { return 0 }
 	stepped := func(by time.Duration) func(time.Duration) time.Duration {

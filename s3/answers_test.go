@@ -31,7 +31,7 @@ func kind(err error) string {
 	return "unknown"
 }
 
-func TestBusyDownAndRefusedStayApart(t *testing.T) {
+func TestErrorResponsesAreClassifiedAndExplained(t *testing.T) {
 	for _, test := range []struct {
 		method     string
 		status     int

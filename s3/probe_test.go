@@ -198,7 +198,7 @@ func lockTwice(t *testing.T, h http.Handler) {
 }
 
 // Each request of the probe in turn gets answers that say nothing about its condition.
-func TestAProbeInDoubtProvesNothing(t *testing.T) {
+func TestAnInconclusiveProbeGrantsNothingAndIsRetried(t *testing.T) {
 	doubts := map[int]string{500: "InternalError", 200: "InternalError", 409: "ConditionalRequestConflict", 404: "NoSuchKey", 400: "RequestTimeout", 503: "SlowDown"}
 	for status, code := range doubts {
 		for _, ignored := range []string{"", "If-Match", "If-None-Match"} {

@@ -60,7 +60,7 @@ func TestRequestsForAFreeKey(t *testing.T) {
 }
 
 // Waiters pause for random times, so the counts of an hour may differ from the page by a tenth.
-func TestThePageHasTheCostOfAMonth(t *testing.T) {
+func TestTheDocumentedMonthlyCostMatchesTheRequests(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
 	}

@@ -74,7 +74,7 @@ func TestABurstSendsNothingAfterItsCallersOrTheServerHaveGone(t *testing.T) {
 	}
 }
 
-func TestABurstLetsAnIDWithAPlacePassForOneTTL(t *testing.T) {
+func TestAQueuedIDBypassesABurstForOneTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := backendtest.NewLimited(memory.New(nil), 4, 2*time.Second)
 		b.TakesFor("k", 0)
@@ -93,7 +93,7 @@ func TestABurstLetsAnIDWithAPlacePassForOneTTL(t *testing.T) {
 	})
 }
 
-func TestABurstLeavesAWaiterWithoutAPlaceItsLastAnswer(t *testing.T) {
+func TestAnUnqueuedWaiterInABurstGetsTheStoresLastResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := backendtest.NewLimited(memory.New(nil), 1, 4*time.Second)
 		b.TakesFor("k", 0)

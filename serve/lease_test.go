@@ -89,7 +89,7 @@ func TestAConstantIDIsRefused(t *testing.T) {
 
 // The caller counts from when it sent its request. The store must keep the key for longer,
 // by clocks whose rates differ by a hundredth, however long the caller has waited.
-func TestLeftIsNeverMoreThanTheCallerHas(t *testing.T) {
+func TestTheReportedTimeLeftNeverExceedsTheRealOne(t *testing.T) {
 	for _, held := range []time.Duration{0, 700 * time.Millisecond, 50 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			store := new(memory.Store)

@@ -11,7 +11,7 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-func TestAFullServerRefusesOnlyWhatTakesLong(t *testing.T) {
+func TestAFullServerRejectsOnlyStreamsAndWaits(t *testing.T) {
 	h, err := New(memory.New(nil), nil)
 	if err != nil {
 		t.Fatal(err)

@@ -68,7 +68,7 @@ func TestSpellingsOfRequests(t *testing.T) {
 }
 
 // A shell in a Latin-1 locale sends the first text, and JavaScript's slice makes the second.
-func TestTextForPeopleMayBeBroken(t *testing.T) {
+func TestLabelsAndReasonsMayContainInvalidUnicode(t *testing.T) {
 	for text, shown := range map[string]string{"M\xfcller": "M\ufffdller", `cut \ud83d`: "cut \ufffd"} {
 		h := newHandler(t, memory.New(nil), nil)
 		want(t, 200, h, "POST", "/v1/acquire", `{"key":"k","ttl_ms":600000,"label":"`+text+`"}`)

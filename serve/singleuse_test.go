@@ -22,7 +22,7 @@ func (b *forgetful) Release(ctx context.Context, c driver.Claim) error {
 	return b.Backend.Release(ctx, c)
 }
 
-func TestTheStoreHearsWhetherAnIDCanComeAgain(t *testing.T) {
+func TestAReleaseTellsTheStoreWhetherItsIDIsSingleUse(t *testing.T) {
 	const id = "7b1f4c1e-52a5-4f0e-9a55-0c8d2f6e3b19"
 	for _, test := range []struct {
 		id, header string

@@ -44,7 +44,7 @@ func TestAnAnswerSaysThatTheStoreIsStarting(t *testing.T) {
 }
 
 // Each request has an answer in time, and the answer has nothing of the store's error in it.
-func TestAStoreInTrouble(t *testing.T) {
+func TestAFailingStoreCausesTimelyErrorsWithoutSecrets(t *testing.T) {
 	const secret = "hunter2"
 	for _, tt := range []struct {
 		err  error

@@ -168,7 +168,7 @@ func TestPrefixesBoundEveryRoute(t *testing.T) {
 }
 
 // A machine cannot end a lock that merely has its name, and the name that is shown is not its ID.
-func TestNothingShownIsASlotOrATerraformLock(t *testing.T) {
+func TestDisplayedNamesCannotActAsFleetLockOrTerraformIDs(t *testing.T) {
 	h := as("", newHandler(t, memory.New(nil), nil))
 	own := want(t, 200, h, "POST", "/v1/acquire", object{"key": "fleetlock/g", "label": "freeze", "ttl_ms": 7 * 24 * 3600_000})
 	want(t, 409, h, "POST", "/v1/pre-reboot", machine("freeze"))

@@ -13,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-func TestAKeyThatIsFreedAtOnceGoesOnAtOnce(t *testing.T) {
+func TestABrieflyHeldKeyIsHandedOverWithoutDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const callers, turns, section = 8, 20, 100 * time.Microsecond
 		h := newHandler(t, memory.New(nil), nil)

@@ -42,7 +42,7 @@ func TestEveryFaultAtEveryRequest(t *testing.T) {
 }
 
 // An injector passes the requests of one session through the suite. It leaves out three faults
-// that the protocol of ZooKeeper excludes, and TestWhatTheProtocolExcludes shows two of them.
+// that the protocol of ZooKeeper excludes, and TestDuplicateAndStaleRequestsLeaveNoNodes shows two of them.
 //
 //   - The client takes the first answer to a request that is carried out twice. Here it gets the
 //     second, except for a deletion: nothing could tell that from a node that was deleted by hand.

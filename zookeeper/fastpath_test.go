@@ -341,7 +341,7 @@ func requestsOfAShare(t *testing.T, addr string, n int) float64 {
 	return float64(rigs[0].requests.Load()+rigs[1].requests.Load()) / float64(n)
 }
 
-func TestNamesTellTheOrderOrNothing(t *testing.T) {
+func TestAmbiguousNodeNamesGiveNoQueueOrder(t *testing.T) {
 	own := protected("me") + "0000000005"
 	for other, want := range map[string]string{
 		"x-lock-0000000004":            "ahead",

@@ -7,7 +7,7 @@ import (
 
 // The test has the times at which heartbeats were sent and answered. From them follows
 // what the leader knows of a session when it gets a request.
-func TestWhatTheLeaderWasTold(t *testing.T) {
+func TestLastSeenByLeaderFollowsFromAnsweredHeartbeats(t *testing.T) {
 	const tick = 2 * time.Second
 	start := time.Now()
 	at := func(s float64) time.Time { return start.Add(time.Duration(s * float64(time.Second))) }

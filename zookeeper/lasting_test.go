@@ -110,7 +110,7 @@ func rawClient(t *testing.T, addrs ...string) *zk.Conn {
 
 // The node of a key is a container, which the store deletes when it is empty. The notice
 // of a claim that was ended by force survives that, and so do floors.
-func TestWhatOutlivesTheNodeOfAKey(t *testing.T) {
+func TestNoticesAndFloorsSurviveTheDeletionOfAKeysNode(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
 	raw := rawClient(t, addr)
@@ -175,7 +175,7 @@ func TestWhatOutlivesTheNodeOfAKey(t *testing.T) {
 
 // A process that is gone holds up those who wait for its TTL, and not for the
 // session, which is longer. It relies on nothing after that either.
-func TestTheDeadEndWithTheirTTL(t *testing.T) {
+func TestClaimsOfADeadProcessExpireWithTheirTTL(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
 	proxy := testserver.StartProxy(t, addr)
@@ -213,7 +213,7 @@ func TestTheDeadEndWithTheirTTL(t *testing.T) {
 
 // A renewal that comes while others watch keeps the claim: only a version that
 // nobody has changed for the whole TTL is ended.
-func TestTheSlowAreNotTakenForDead(t *testing.T) {
+func TestAWaiterDoesNotExpireAHolderThatRenews(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
 	a, b := newUser(t, addr), newUser(t, addr)
@@ -241,7 +241,7 @@ func TestTheSlowAreNotTakenForDead(t *testing.T) {
 
 // Another process renews, and asks in the place of a claim that waits. The claims
 // keep their order in the queue, go over to its session, and outlive the first one.
-func TestClaimsGoOverToTheProcessThatAsks(t *testing.T) {
+func TestClaimsMoveToTheSessionThatRenewsThem(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
 	raw := rawClient(t, addr)

@@ -254,7 +254,7 @@ func TestAListingIsCompleteUntilANodeIsCreated(t *testing.T) {
 }
 
 // A waiter without its claimState would make a second node, and so all would list the names again.
-func TestAWaiterKeepsItsTrail(t *testing.T) {
+func TestAWaitersClaimStateIsNotEvicted(t *testing.T) {
 	var s claimStates
 	const waiters = 10_000
 	for i := range waiters {

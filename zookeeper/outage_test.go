@@ -17,7 +17,7 @@ import (
 
 // A server that is starting takes a connection and never answers on it: the client
 // turns to the server again long before a lease that it may keep would end.
-func TestAGreetingWithoutAnAnswer(t *testing.T) {
+func TestTheClientReconnectsAfterAnUnansweredHandshake(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -58,7 +58,7 @@ func TestAGreetingWithoutAnAnswer(t *testing.T) {
 
 // A client that tries again and again, without waiting, ends the claim of a dead process
 // just like a waiter, and not sooner.
-func TestWhoTriesAgainEndsTheClaimOfTheDead(t *testing.T) {
+func TestRepeatedTriesExpireTheClaimOfADeadProcess(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
 	proxy := testserver.StartProxy(t, addr)

@@ -112,7 +112,7 @@ func (p *peer) release(t *testing.T) {
 
 // The locks of others on the node of a key exclude ours, and are excluded by
 // them, in one line.
-func TestOthersShareTheLine(t *testing.T) {
+func TestCuratorAndKazooShareOneQueueWithPawl(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
 	for name, start := range map[string]func(*testing.T, string) *peer{"Curator": startCurator, "kazoo": startKazoo} {

@@ -142,7 +142,7 @@ func TestNoReadOvertakesASlowCreate(t *testing.T) {
 
 // A client that connects again sends its last zxid. In an ensemble's first epoch, its two halves
 // look like the operation of a create, and the length of a path.
-func TestAGreetingIsNoCreate(t *testing.T) {
+func TestAHandshakeIsNotMistakenForACreate(t *testing.T) {
 	client, server := net.Pipe()
 	defer client.Close()
 	go io.Copy(io.Discard, server)

@@ -20,7 +20,7 @@ type tampered struct {
 
 func (c tampered) Write(p []byte) (int, error) { return c.write(c.Conn, p) }
 
-func TestWhatTheProtocolExcludes(t *testing.T) {
+func TestDuplicateAndStaleRequestsLeaveNoNodes(t *testing.T) {
 	t.Parallel()
 	addr := SharedServer(t)
 	t.Run("the second answer to a request", func(t *testing.T) {

@@ -144,7 +144,7 @@ func TestANodeOfAnotherUserHidesNoOther(t *testing.T) {
 
 // With a user in the URL, the nodes belong to that user. Nobody else can read or delete a
 // claim. Other users may have another root.
-func TestOnlyTheUserTouchesHisLocks(t *testing.T) {
+func TestOtherUsersCannotReadOrDeleteAUsersLocks(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
 	raw := rawClient(t, addr)
@@ -248,7 +248,7 @@ func TestASessionThatIsTooShort(t *testing.T) {
 	}
 }
 
-func TestOptionsThatCanNotBe(t *testing.T) {
+func TestNewRejectsInvalidOptions(t *testing.T) {
 	for field, o := range map[string]*zookeeper.Options{
 		"servers":        nil,
 		"Root":           {Root: "pawl"},

@@ -130,7 +130,7 @@ func TestASilentConnectionIsReplacedInTime(t *testing.T) {
 }
 
 // The second of two requests gets no answer, and the client sends nothing more.
-func TestASilenceAfterOneAnswerCounts(t *testing.T) {
+func TestAnUnansweredSecondRequestClosesTheConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		l := &sessionDialer{

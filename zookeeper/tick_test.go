@@ -10,7 +10,7 @@ import (
 )
 
 // The client is told a tick of 100 ms, and the server has one of 3 s.
-func TestTheTickOfTheServersCounts(t *testing.T) {
+func TestTheServersTickOverridesAShorterConfiguredOne(t *testing.T) {
 	t.Parallel()
 	for name, settings := range map[string][]string{
 		"conf tells it":                 {"tickTime=3000"},

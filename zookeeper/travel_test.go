@@ -21,7 +21,7 @@ func (r *rig) ringTimer(c driver.Claim) {
 }
 
 // The holder is a third process. Its requests go through r and other, as through two pawl serve.
-func TestAClaimTravels(t *testing.T) {
+func TestAClaimMovesSafelyBetweenProcesses(t *testing.T) {
 	runCases(t, map[string]func(t *testing.T, r, other *rig, key string){
 		"Close comes before the answer to a move": func(t *testing.T, r, other *rig, key string) {
 			c := other.take(other.claim(key, 1))

@@ -33,7 +33,7 @@ func setSequence(t *testing.T, server *testserver.ZooKeeper, path string, n int)
 // The counter of a key's claims comes to its end, where ZooKeeper 3.8
 // leaves it: from then on all claims have the same number. They hold in order of
 // arrival, one at a time, also the one that another process has taken over.
-func TestTheSequenceRunsOut(t *testing.T) {
+func TestClaimsKeepTheirOrderAfterTheSequenceOverflows(t *testing.T) {
 	t.Parallel()
 	testserver.Require(t, "curator", "java", "javac")
 	server := testserver.StartZooKeeper(t, 1, "maxSessionTimeout=600000")[0]

@@ -109,7 +109,7 @@ func TestAMarkIsAsDurableAsTheData(t *testing.T) {
 
 // A caller's transaction has conditions of its own, and writes to two resources: it is
 // made if they are met and both tokens are still good when it arrives.
-func TestACallersTransaction(t *testing.T) {
+func TestACallersTransactionCommitsOnlyWithCurrentTokens(t *testing.T) {
 	store := connectAlone(t)
 	guard := fenceetcd.New(store, nil)
 	begin := func(number uint64) (parts []fenceetcd.Part, err error) {
@@ -172,7 +172,7 @@ func TestACallersTransaction(t *testing.T) {
 
 // A later token that comes while a write is made ready makes it stale; an earlier one, or
 // one that shares, does not, and the write is sent again.
-func TestAWriteThatIsOvertaken(t *testing.T) {
+func TestAnOvertakenWriteIsStaleOnlyAfterAGreaterConflictingToken(t *testing.T) {
 	store := connectAlone(t)
 	guard := fenceetcd.New(store, nil)
 	for i, c := range []struct {
@@ -227,7 +227,7 @@ func (r *repeated) Commit() (*clientv3.TxnResponse, error) {
 }
 
 // A write that arrives twice succeeds, and no copy of it is made after a greater token.
-func TestAWriteThatIsRepeated(t *testing.T) {
+func TestADuplicateWriteSucceedsButNeverOverwritesAGreaterToken(t *testing.T) {
 	store := connect(t, testserver.SharedEtcd(t, false))
 	kv, resource := &repeater{KV: store}, testserver.Unique()
 	for _, number := range []uint64{5, 5, 6} {

@@ -302,7 +302,7 @@ func TestADamagedFileRefusesAll(t *testing.T) {
 	}
 }
 
-func TestWhatCantBeWrittenLetsNobodyPass(t *testing.T) {
+func TestNoWriteRunsIfItsTokenCannotBeStored(t *testing.T) {
 	// There is room for the name of the lock, and none for that of a new file of marks.
 	g := guard(t, filepath.Join(t.TempDir(), strings.Repeat("x", 255-len(".lock"))))
 	err := g.Do(t.Context(), "r", token(5), func(context.Context) error {
@@ -335,7 +335,7 @@ func TestAMissingDirectoryIsSaidAtOnce(t *testing.T) {
 
 // A command that has the lock's file keeps the turn when the process that started
 // it is gone: here, has returned from its Do.
-func TestACommandCanKeepTheTurn(t *testing.T) {
+func TestAChildProcessKeepsTheInheritedFileLock(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("on Windows a child can't inherit the lock of a file")
 	}

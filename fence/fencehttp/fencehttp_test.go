@@ -146,7 +146,7 @@ func TestAHandlerHasTheTokenOfItsRequest(t *testing.T) {
 
 // If a holder's reads over HTTP are seen by the resource, nobody changes the data until
 // the holder writes.
-func TestAReadIsSeenBeforeItIsServed(t *testing.T) {
+func TestAGuardedReadFencesOutOlderTokens(t *testing.T) {
 	do := func(h http.Handler, method, field string) int {
 		r := httptest.NewRequest(method, "/r", nil)
 		if field != "" {
@@ -257,7 +257,7 @@ func TestAForgedTokenShutsNobodyOut(t *testing.T) {
 }
 
 // A client invents URLs, and names of locks of 60 KB.
-func TestWhatIsNotThereIsNotRemembered(t *testing.T) {
+func TestARedirectedOrRejectedRequestStoresNoToken(t *testing.T) {
 	file, err := fencefile.New(filepath.Join(t.TempDir(), "fence"))
 	if err != nil {
 		t.Fatal(err)
@@ -326,7 +326,7 @@ func (s *spy) Do(ctx context.Context, _ string, _ pawl.Token, write func(context
 	return s.fails
 }
 
-func TestTheAnswerIsTheHandlersOwn(t *testing.T) {
+func TestTheHandlersResponseIsPassedThrough(t *testing.T) {
 	s := new(spy)
 	h := fencehttp.Guard(s, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Location", "/r/1")
@@ -393,7 +393,7 @@ func TestAnAnswerThatIsTooLongFailsTheWrite(t *testing.T) {
 }
 
 // A handler that is paused keeps later holders out until it has ended.
-func TestTheHandlerIsInsideTheStep(t *testing.T) {
+func TestARunningHandlerBlocksLaterHolders(t *testing.T) {
 	paused, resume := make(chan struct{}), make(chan struct{})
 	var order []string
 	h := fencehttp.Guard(new(fence.Memory), http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -420,7 +420,7 @@ func TestTheHandlerIsInsideTheStep(t *testing.T) {
 	}
 }
 
-func TestARequestThatHasTheFieldKeepsIt(t *testing.T) {
+func TestTransportKeepsAnExistingFencingTokenHeader(t *testing.T) {
 	var got []string
 	base := roundTrip(func(r *http.Request) (*http.Response, error) {
 		got = append(got, r.Header.Get("Fencing-Token"))

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestTheFrontComesBeforeThoseThatWerePassedOver(t *testing.T) {
+func TestAPriorityCallerGoesBeforeSkippedCallers(t *testing.T) {
 	q := queue{size: 1, keys: map[string]*key{}, took: time.Hour}
 	first, second, front := &Turn{}, &Turn{}, &Turn{front: true}
 	short := &Turn{needed: 2, timeout: 10 * time.Hour, deadline: time.Now().Add(3 * time.Hour)}
@@ -25,7 +25,7 @@ func TestTheFrontComesBeforeThoseThatWerePassedOver(t *testing.T) {
 	}
 }
 
-func TestOnlyAnAnswerLowersTheMean(t *testing.T) {
+func TestOnlyAResponseLowersTheMeanLatency(t *testing.T) {
 	q := queue{took: time.Second}
 	if q.measure(time.Millisecond, false); q.took != time.Second {
 		t.Errorf("after an early deadline: got %v, want 1s", q.took)

@@ -8,7 +8,7 @@ import (
 	"github.com/pawlock/pawl/internal/dice"
 )
 
-func TestDiceOfTheContextDecide(t *testing.T) {
+func TestNUsesTheRandomSourceOfTheContext(t *testing.T) {
 	next := uint64(41)
 	ctx := dice.With(t.Context(), func() uint64 { next++; return next })
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -18,7 +18,7 @@ func TestDiceOfTheContextDecide(t *testing.T) {
 	}
 }
 
-func TestDiceFallOnAllSides(t *testing.T) {
+func TestNReturnsEveryValueInItsRange(t *testing.T) {
 	seen := make(map[time.Duration]bool)
 	for range 1000 {
 		n := dice.N(t.Context(), 3*time.Nanosecond)

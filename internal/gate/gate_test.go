@@ -9,7 +9,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
-func TestAFewPassForEachKey(t *testing.T) {
+func TestTheGateLimitsConcurrencyPerKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var g Gate
 		enter := func(key string, patience time.Duration) bool {
@@ -38,7 +38,7 @@ func TestAFewPassForEachKey(t *testing.T) {
 }
 
 // The queue is longer than an attempt may take, and each goroutine tries until one is in time.
-func TestACrowdBeyondItsDeadlinesIsServed(t *testing.T) {
+func TestCallersFinishInTimeWhenTheQueueOutlastsTheirDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var g Gate
 		var all sync.WaitGroup

@@ -74,7 +74,7 @@ func ask(t *testing.T, g *gather.Gatherer[*int], i int, d time.Duration) {
 	}
 }
 
-func TestWhoComesMeanwhileSharesARoundTrip(t *testing.T) {
+func TestConcurrentRequestsAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := new(server)
 		g := newGatherer(s)
@@ -108,7 +108,7 @@ func TestWhoComesMeanwhileSharesARoundTrip(t *testing.T) {
 
 // A batch lasts as long as any caller waits for it. Each caller returns at its own
 // deadline.
-func TestEachReturnsAtHisOwnDeadline(t *testing.T) {
+func TestEachCallerReturnsAtItsOwnDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := new(server)
 		g := newGatherer(s)
@@ -141,7 +141,7 @@ func TestEachReturnsAtHisOwnDeadline(t *testing.T) {
 
 // Connections may be dead without the library noticing. A request that comes when the
 // network works again does not wait behind those that wait for dead connections.
-func TestNobodyWaitsBehindTheDead(t *testing.T) {
+func TestNoRequestWaitsBehindDeadConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := new(server)
 		g := newGatherer(s)

@@ -15,7 +15,7 @@ const twoOfTheFirstForm = `{"s":"redis://h","k":"a","i":"x","l":"me","w":1,"c":1
 
 func encode(json string) string { return version + base64.RawURLEncoding.EncodeToString([]byte(json)) }
 
-func TestBothFormsAreRead(t *testing.T) {
+func TestParseAllReadsBothHandleFormats(t *testing.T) {
 	want := []Handle{
 		{URL: "redis://h", Key: "a", ID: "x", Weight: 1, Capacity: 1, TTL: 30 * time.Second, Grant: 7, Token: 7, Ref: "ref"},
 		{URL: "redis://h", Key: "b", ID: "y", Weight: 1, Capacity: 3, TTL: 1500 * time.Millisecond, Grant: 9, Token: 9},

@@ -135,7 +135,7 @@ func TestTheAnswerOfACacheIsRefused(t *testing.T) {
 	}
 }
 
-func TestNamesStay(t *testing.T) {
+func TestNameAndSlugAreStable(t *testing.T) {
 	if got, want := storehttp.Name("abc", 2), "ab-ba7816bf8f01cfea414140de5dae2223"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

@@ -37,7 +37,7 @@ func balanced(t *testing.T, http2 bool, ill http.HandlerFunc) (*storehttp.Client
 	return client, storehttp.Request{Method: "PUT", URL: server.URL}
 }
 
-func TestAServerThatFailsIsLeft(t *testing.T) {
+func TestTheClientFailsOverFromAFailingServer(t *testing.T) {
 	for _, http2 := range []bool{false, true} {
 		for _, status := range []int{429, 500, 503, 504, 0} {
 			t.Run(fmt.Sprint(http2, status), func(t *testing.T) {
@@ -67,7 +67,7 @@ func (r renewing) Renew(ctx context.Context, _ driver.Claim) (driver.Grant, erro
 }
 
 // No renewal has a deadline, so the first one is still under way when another gets through.
-func TestAServerThatHangsIsLeft(t *testing.T) {
+func TestTheClientFailsOverFromAHangingServer(t *testing.T) {
 	left := make(chan struct{}, 1)
 	client, r := balanced(t, true, func(_ http.ResponseWriter, r *http.Request) {
 		if r.Method == "HEAD" {

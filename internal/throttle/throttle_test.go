@@ -6,7 +6,7 @@ import (
 	"github.com/pawlock/pawl/internal/throttle"
 )
 
-func TestWhichRefusalsCount(t *testing.T) {
+func TestAnOutageCountsOnceButRejectionsAmongRivalWritesAddUp(t *testing.T) {
 	// A refusal has the version that the write expected, and the version that the next read showed.
 	type refusal struct{ expected, read string }
 	unchanged := func(version string) refusal { return refusal{version, version} }

@@ -12,7 +12,7 @@ import (
 
 // A bubble that is left with goroutines in it fails: these have ended by themselves,
 // a rest after their last function.
-func TestWorkersEndAfterTheirRest(t *testing.T) {
+func TestWorkersExitAfterTheirIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := workers.New(make(chan struct{}), time.Second)
 		for range 3 {

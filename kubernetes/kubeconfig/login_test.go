@@ -183,7 +183,7 @@ func TestTheClusterIsThatOfKubectl(t *testing.T) {
 	}
 }
 
-func TestWhatIsWrongIsSaid(t *testing.T) {
+func TestConfigurationErrorsNameTheirCauseAndNoSecret(t *testing.T) {
 	t.Parallel()
 	file := func(old, with string) string {
 		return "kubernetes://jobs?kubeconfig=" + write(t, t.TempDir()+"/config", strings.Replace(twoClusters, old, with, 1))

@@ -60,7 +60,7 @@ printf '{"Version":1,"AccessKeyId":"key","SecretAccessKey":"MARKER","SessionToke
 	}
 }
 
-func TestOtherWordsForRevokedKeys(t *testing.T) {
+func TestCredentialsAreReloadedAfterUnauthorizedOrAccessDenied(t *testing.T) {
 	for status, code := range map[int]string{401: "Unauthorized", 403: "AccessDenied"} {
 		const profile = "[profile p]\naws_secret_access_key = MARKER\naws_access_key_id = "
 		home, bucket := settings(t, profile+"old"), new(s3test.Server)

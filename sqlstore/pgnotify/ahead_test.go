@@ -10,7 +10,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
-func TestTheRequestAfterAConnectionAhead(t *testing.T) {
+func TestARequestReusesAnEarlyConnectionOrItsRecentLoginFailure(t *testing.T) {
 	type url = []fakeHost
 	for name, c := range map[string]struct {
 		ahead url

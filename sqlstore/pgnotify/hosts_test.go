@@ -225,7 +225,7 @@ func TestOpenConnectionsEndWithTheChoiceOfTheirServer(t *testing.T) {
 	}
 }
 
-func TestAnOlderRoundEndsNoSplit(t *testing.T) {
+func TestAnOlderConnectionAttemptDoesNotClearASplitBrain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u, older := newFakeURL(t, primary.after(time.Second), down), make(chan string)
 		go func() { older <- u.connect(t.Context()) }()

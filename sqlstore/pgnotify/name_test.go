@@ -87,7 +87,7 @@ func behindTLS(t *testing.T, certificates []tls.Certificate, server string) stri
 	return l.Addr().String()
 }
 
-func TestTheServersBehindOneName(t *testing.T) {
+func TestTwoPrimariesBehindOneNameAreDetected(t *testing.T) {
 	const a, b = "127.0.0.2", "127.0.0.3"
 	const refused = "db.test:1 (127.0.0.2) and db.test:1 (127.0.0.3) would each grant the same lock"
 	first := testserver.StartPostgres(t)

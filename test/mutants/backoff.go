@@ -8,7 +8,7 @@ func backoffMutants() []mutant {
 	const (
 		cannotWrite = "TestAWaiterThatCannotWriteHearsThatTheKeyIsHeld"
 		front       = "TestOnlyTheFrontOfALargeQueueWatches"
-		when        = "TestWhenAWaiterBacksOff"
+		when        = "TestAWaiterBacksOffOnlyUnderHeavyContention"
 		faults      = "TestFaultsDuringABackoffBreakNoPromise"
 	)
 	return []mutant{
@@ -16,14 +16,14 @@ func backoffMutants() []mutant {
 		in("internal/pace/backoff.go", "a try pauses before its refusal", "return 0 // a refusal writes nothing", "_ = 0", "TestATryThatHasLostTheLastUnitDoesNotPause"),
 		in("decide.go", "a waiter without a place is told one", "_, c.Queue = l.place(c.ID)", "c.Queue = true", cannotWrite),
 		in("decide.go", "a waiter that can't write only hears of a timeout", "if ch.onlyReads && ", "if false && ", cannotWrite),
-		in("internal/pace/backoff.go", "the next waiter pauses", "attempts = min(attempts, 2*(r.Place-nearPlaces))", "", "TestWhoNeverBacksOff"),
-		in("internal/pace/backoff.go", "a distant client pauses", " || distant) {", " || distant && false) {", "TestWhoNeverBacksOff"),
+		in("internal/pace/backoff.go", "the next waiter pauses", "attempts = min(attempts, 2*(r.Place-nearPlaces))", "", "TestASoleHolderTheNextWaiterAndADistantClientNeverBackOff"),
+		in("internal/pace/backoff.go", "a distant client pauses", " || distant) {", " || distant && false) {", "TestASoleHolderTheNextWaiterAndADistantClientNeverBackOff"),
 		in("internal/pace/backoff.go", "48 claims are no crowd", ">= manyClaims", "> manyClaims", when),
 		in("internal/pace/backoff.go", "8 holders are no crowd", ">= manyHolders", "> manyHolders", when),
 		in("internal/pace/backoff.go", "a large record is no crowd", " || k.Bytes >= manyBytes", "", when),
 		in("internal/pace/backoff.go", "a very slow store is only far away", " && attempt < farAttempt", "", when),
 		in("internal/pace/backoff.go", "a client that starves does not pause", "!p.starves(now) || distant", "true || distant", when),
-		in("internal/pace/backoff.go", "no holder pauses", "2*(k.Holders-1)", "0", "TestAHolderBacksOffOnlyAmongMany"),
+		in("internal/pace/backoff.go", "no holder pauses", "2*(k.Holders-1)", "0", "TestAHolderBacksOffOnlyAmongManyHolders"),
 		in("internal/pace/backoff.go", "a late holder gets no longer pause", "late && r.Kind != OfHolder", "late && false", "TestAWaiterBacksOffLongerForALateHolder"),
 		in("advice.go", "a pause ends with its request", "p.ends[id] = time.Now().Add(d)", "", "TestABackoffOutlastsItsRequest"),
 		in("internal/pace/pace.go", "an old lost swap counts", " || s.Sent.Sub(p.lastLost) > MaxBackoff", "", "TestAnOldLostSwapCausesNoBackoff"),

@@ -33,9 +33,9 @@ func burstMutants() []mutant {
 		in("a Multi queues anew for each key", queue, "if t.front {", "if false {",
 			suite{"internal/coretest", "TestABurstOfMultisFinishesWhatItBegins"}),
 		in("callers that were passed over overtake a Multi", queue, " && !q.frontWaits()", "",
-			suite{"internal/attempts", "TestTheFrontComesBeforeThoseThatWerePassedOver"}),
+			suite{"internal/attempts", "TestAPriorityCallerGoesBeforeSkippedCallers"}),
 		in("an attempt without an answer lowers the mean", queue, "if !answered {", "if false {",
-			suite{"internal/attempts", "TestOnlyAnAnswerLowersTheMean"}),
+			suite{"internal/attempts", "TestOnlyAResponseLowersTheMeanLatency"}),
 		in("a try waits behind all waiters", "attempt.go", "r.Kind = attempts.Try", "r.Kind = attempts.First",
 			suite{"internal/coretest", "TestABurstOfWaitersStarvesNoOtherKind"}),
 		in("a waiter with a place needs a turn", "attempt.go", "r.Kind = attempts.Placed", "r.Kind = attempts.Begun",
@@ -43,6 +43,6 @@ func burstMutants() []mutant {
 		in("the queue counts as an outage", "attempt.go", "+= queued - outage", "+= 0 * queued",
 			suite{"internal/coretest", "TestWaitingBehindABurstDoesNotCountAsAnOutage"}),
 		in("the server forgets places", "serve/attempt.go", "timer.Reset(ttl)", "timer.Reset(0)",
-			suite{"serve", "TestABurstLetsAnIDWithAPlacePassForOneTTL"}),
+			suite{"serve", "TestAQueuedIDBypassesABurstForOneTTL"}),
 	}
 }

@@ -4,13 +4,13 @@ func etcdMutants() []mutant {
 	const (
 		room       = "TestAGrantNeedsRoom"
 		ended      = "TestAClaimThatHasEndedIsNotGranted"
-		tokens     = "TestTokensRiseAndStay"
+		tokens     = "TestTokensExceedTheFloorAndAreStableAcrossRetries"
 		oldLease   = "TestNobodyHoldsByTheLeaseOfAnAttemptBefore"
 		copies     = "TestNoCopyOfAnAcquireEndsTheGrantOfAnother"
 		changed    = "TestACallThatHasChangedTheLineIsNotRefused"
-		mirror     = "TestAMirrorDecidesNothing"
+		mirror     = "TestGrantsAreCorrectWhenTheMirrorMissesEvents"
 		everyFault = "TestEveryFaultAtEveryRequest"
-		when       = "TestWhenCopiesAreSent"
+		when       = "TestHedgedRequestsBackOffWhileAllMembersAreSlow"
 		twice      = "TestEachRequestMayArriveTwice"
 		try        = "TestATryWaitsOnlyForSharesThatLeaveRoom"
 		logins     = "TestStreamsLogInOnlyAfterARejection"
@@ -30,8 +30,8 @@ func etcdMutants() []mutant {
 		in("revoke", "a force forgets which foreign holder it saw", "r.sent, r.create = true, own.create", "r.sent = true", "TestForceDeletesAForeignHolderThatRewritesItsKey"),
 
 		in("leaderless", "leaderless: a cut-off member keeps requests", "members < 2", "members < 9", "TestALeaderIsCutOffFromItsPeers"),
-		in("leaderless", "leaderless: a write is repeated unnoticed", "repeatable && ", "", "TestWhichRequestsRequireALeader"),
-		in("leaderless", "leaderless: an election multiplies all requests", "b.electing.Store(true)", "", "TestWhichRequestsRequireALeader"),
+		in("leaderless", "leaderless: a write is repeated unnoticed", "repeatable && ", "", "TestAClusterRequestFirstRequiresALeaderExceptInAnElection"),
+		in("leaderless", "leaderless: an election multiplies all requests", "b.electing.Store(true)", "", "TestAClusterRequestFirstRequiresALeaderExceptInAnElection"),
 		in("leaderless", "leaderless: one member feigns an election", "rotates := c.grpc == b.client.ActiveConnection()", "rotates := true", "TestAConnectionToOneMemberRequiresNoLeader"),
 
 		in("login", "etcd login: each stream logs in", "mayReuse && ", "mayReuse && false && ", logins),
@@ -51,11 +51,11 @@ func etcdMutants() []mutant {
 		in("try", "etcd try: it ignores its weight", "units+int64(c.Weight)", "units+1", try),
 
 		// A date ends only a kept claim, and only after an election.
-		in("kept", "a date ends a running job", "e.Kept && ", "", "TestADateEndsNoOtherClaim"),
-		in("kept", "a date ends the period of an older client", "e.RaftTerm != 0 && ", "", "TestADateEndsNoOtherClaim"),
-		in("kept", "a date counts without an election", " && l.raftTerm != e.RaftTerm", "", "TestADateCountsAfterARestart"),
-		in("kept", "a date need not pass", "counts && left <= 0", "counts && left != 0", "TestADateCountsAfterARestart"),
-		in("acquire", "a date deletes whatever is there", "[]clientv3.Cmp{unmodified(e)}", "nil", "TestALateDeletionByDateSparesANewHolder"),
+		in("kept", "a date ends a running job", "e.Kept && ", "", "TestWallClockExpiryAppliesOnlyToKeptClaimsOfThisVersion"),
+		in("kept", "a date ends the period of an older client", "e.RaftTerm != 0 && ", "", "TestWallClockExpiryAppliesOnlyToKeptClaimsOfThisVersion"),
+		in("kept", "a date counts without an election", " && l.raftTerm != e.RaftTerm", "", "TestWallClockExpiryAppliesAfterARestart"),
+		in("kept", "a date need not pass", "counts && left <= 0", "counts && left != 0", "TestWallClockExpiryAppliesAfterARestart"),
+		in("acquire", "a date deletes whatever is there", "[]clientv3.Cmp{unmodified(e)}", "nil", "TestALateDeletionByWallClockExpirySparesANewHolder"),
 
 		// A refusal says that nothing was done.
 		in("leases", "a try whose key stays is refused", "if !a.put {", "if true {", changed),
@@ -72,7 +72,7 @@ func etcdMutants() []mutant {
 		in("hint", "a mirror refuses",
 			"err := a.verify(ctx, l); err != nil", "err := a.verify(ctx, l); err != nil && false", mirror),
 		in("hint", "a lagging member confirms a refusal",
-			", linearizable)", ", []clientv3.Op{linearizable}[:0]...)", "TestAFloorCountsInACrowd"),
+			", linearizable)", ", []clientv3.Op{linearizable}[:0]...)", "TestTokensExceedTheFloorUnderContention"),
 		in("ahead", "a watch says who has left",
 			"len(now.entries) == 1 && now.entries[0].create == e.create", "len(now.entries) < 0", mirror),
 
@@ -161,7 +161,7 @@ func etcdMutants() []mutant {
 		in("leases", "a refused copy revokes the lease of another",
 			"case a.made && (", "case (", copies),
 		in("leases", "a beaten try keeps its lease",
-			"if a.alone() {", "if false {", "TestABeatenTryNeedsNoMove"),
+			"if a.alone() {", "if false {", "TestATryThatLosesARaceToAReaderIsGrantedInSevenRequests"),
 		in("leases", "a release forgets an attempt without an answer",
 			"first.unsure {", "first.unsure && false {", "TestAReleaseStopsALatePutAfterAGrantElsewhere"),
 		in("leases", "a repeat keeps a lease that it does not need",
@@ -182,11 +182,11 @@ func etcdMutants() []mutant {
 		in("exchange", "a quicker copy begins a calm", " && driver.Late(ctx) != nil", "", when),
 		in("hedgepause", "a calm has no limit", "min(2*took, maxHedgePause)", "2*took", when),
 		in("renew", "a renewal waits for the end of a calm",
-			"withUrgency(ctx, true)", "withUrgency(ctx, false)", "TestAHolderGetsPastAFrozenMemberInACalm"),
+			"withUrgency(ctx, true)", "withUrgency(ctx, false)", "TestARenewalGetsPastAFrozenMemberDuringAHedgePause"),
 
 		// Requests that are slow, repeated or long.
 		in("exchange", "a slow request is given up for its copy",
-			"overdue.Store(true)", "cancel()", "TestASlowAnswerCounts"),
+			"overdue.Store(true)", "cancel()", "TestAResponseSlowerThanTheHedgeDelayIsAccepted"),
 		in("exchange", "a repeated renewal ends its own lease",
 			"len(kvs) == 1 && kvs[0].Lease == int64(lease)", "len(kvs) < 0", twice),
 		in("release", "a repeated release is a loss",
@@ -194,7 +194,7 @@ func etcdMutants() []mutant {
 		in("release", "a release takes any receipt for its own",
 			" && string(kvs[0].Value) == mine", "", "TestARepeatedReleaseLeavesALeaseThatIsUsedAgain"),
 		in("kept", "a date is measured from the grant",
-			"time.Now().Add(keep)", "time.UnixMicro(own.At).Add(keep)", "TestADateIsMeasuredFromTheRelease"),
+			"time.Now().Add(keep)", "time.UnixMicro(own.At).Add(keep)", "TestWallClockExpiryIsMeasuredFromTheRelease"),
 		in("acquire", "the longest key takes the shortcut",
 			" && len(a.key) <= longKey", "", "TestTheLongestKeyFitsEachRequest"),
 	}

@@ -54,15 +54,15 @@ func fileMutants() []mutant {
 		{"file: a persistent header goes to disk before its body", "file/recordfile.go", []change{{
 			"h.persistent || h.boot == unknownBoot",
 			"h.boot == unknownBoot"}},
-			suite{"file", "TestAPowerCutLeavesWhatWasToldOrWhatWasAsked"}},
+			suite{"file", "TestAPowerCutLeavesTheAcknowledgedOrTheRequestedState"}},
 		{"file: a detach is not flushed", "file/recordfile.go", []change{{
 			"sync || h.persistent ||",
 			"sync ||"}},
-			suite{"file", "TestAPowerCutLeavesWhatWasToldOrWhatWasAsked"}},
+			suite{"file", "TestAPowerCutLeavesTheAcknowledgedOrTheRequestedState"}},
 		{"file: the end of a persistent claim is not flushed", "file/recordfile.go", []change{{
 			"h.persistent || r.header.persistent",
 			"h.persistent"}},
-			suite{"file", "TestAPowerCutLeavesWhatWasToldOrWhatWasAsked"}},
+			suite{"file", "TestAPowerCutLeavesTheAcknowledgedOrTheRequestedState"}},
 		{"file: a torn persistent record is free", "file/recordfile.go", []change{{
 			"(same || r.header.persistent)",
 			"same"}},

@@ -6,10 +6,10 @@ func handOverMutants() []mutant {
 		return mutant{"hand-over: " + name, "record/" + file, []change{{from, to}}, suite{"record", test}}
 	}
 	rest := func(name, from, to string) mutant {
-		return in("internal/pace/rest.go", name, from, to, "TestHowLongAKeyRests")
+		return in("internal/pace/rest.go", name, from, to, "TestABusyKeyPausesAcquiresOnlyForOtherHoldersOrClients")
 	}
 	request := func(name, from, to string) mutant {
-		return in("internal/pace/rest.go", name, from, to, "TestWhatARestMeansToARequest")
+		return in("internal/pace/rest.go", name, from, to, "TestAPauseOfABusyKeyDelaysOnlyWritesThatCanWait")
 	}
 	nats := func(file, name, from, to, test string) mutant {
 		return mutant{"hand-over on NATS: " + name, "nats/" + file, []change{{from, to}}, suite{"nats", test}}
@@ -18,7 +18,7 @@ func handOverMutants() []mutant {
 		return mutant{"hand-over on SQL: " + name, "sqlstore/" + file, []change{{from, to}}, suite{"test/sqlstore", test}}
 	}
 	const (
-		brings  = "TestAFailedSwapBringsTheRecord"
+		brings  = "TestAFailedSwapThatReturnsTheCurrentRecordSavesALoad"
 		again   = "TestAClientThatLosesASwapBeginsAgainAtOnce"
 		follows = "TestALoadFollowsAWriteToADistantServer"
 	)
@@ -27,13 +27,13 @@ func handOverMutants() []mutant {
 		in("repeat.go", "a swap that brings the old record needs no load", " || found.Version == k.version", "", brings),
 		in("internal/pace/retry.go", "a holder pauses after a lost swap", "f.Holder || ", "", again),
 		in("internal/pace/retry.go", "an acquire never pauses after a lost swap", "f.Count <= maxEager", "f.Count > 0", again),
-		in("internal/pace/waiter.go", "a waiter far back polls as often as the first", "s.halfway(w.before)", "0*s.halfway(w.before)", "TestWhatAHandOverCosts"),
-		in("internal/pace/waiter.go", "a waiter that is called loads before the next join", "min(s.Trip/8, maxPause)", "0", "TestWhatAHandOverCosts"),
+		in("internal/pace/waiter.go", "a waiter far back polls as often as the first", "s.halfway(w.before)", "0*s.halfway(w.before)", "TestAHandOverStaysWithinItsRoundTripAndRequestBudget"),
+		in("internal/pace/waiter.go", "a waiter that is called loads before the next join", "min(s.Trip/8, maxPause)", "0", "TestAHandOverStaysWithinItsRoundTripAndRequestBudget"),
 		in("internal/pace/rest.go", "a key does not rest for a holder", "return holderRest", "return 0", "TestABusyKeyStarvesNoHolder"),
 		rest("a key does not rest longer for a late holder", "return lateHolderRest", "return holderRest"),
 		in("internal/pace/rest.go", "a client that starves rests too", "!busy || p.starves(now) || ", "!busy || ", "TestADistantClientJoinsABusyQueue"),
-		in("request.go", "a withdrawal does not rest", "return pace.Withdrawal", "return pace.OfHolder", "TestAWithdrawalRestsAndAReleaseDoesNot"),
-		in("advice.go", "a key rests for a holder of the same client", " && e.Claim.Grant.Token <= s.othersLast", "", "TestHowLongAKeyRests"),
+		in("request.go", "a withdrawal does not rest", "return pace.Withdrawal", "return pace.OfHolder", "TestAPauseOfABusyKeyDelaysAWithdrawalButNotARelease"),
+		in("advice.go", "a key rests for a holder of the same client", " && e.Claim.Grant.Token <= s.othersLast", "", "TestABusyKeyPausesAcquiresOnlyForOtherHoldersOrClients"),
 		rest("a key rests for a dead holder", " && late < lateFor", ""),
 		rest("a quiet key rests", "max(k.Clock%time.Second, k.Quiet)", "k.Clock % time.Second"),
 		request("a refusal rests", ", r.isRefusal():", ":"),

@@ -48,7 +48,7 @@ func kubernetesMutants() []mutant {
 		{"the 404 of a proxy is a free key", "kubernetes/errors.go", []change{{
 			" && statusOf(a).Details.Kind == kind",
 			` && kind == "leases"`}},
-			test("TestAnswersThatAreNoLease")},
+			test("TestUnexpectedResponsesAreClassifiedAndExplained")},
 		{"a user who may not patch creates a Lease", "kubernetes/api.go", []change{{
 			"if c.patchChecked.Load() {",
 			"if true {"}},
@@ -56,11 +56,11 @@ func kubernetesMutants() []mutant {
 		{"a Lease that a webhook has changed is a grant", "kubernetes/store.go", []change{{
 			"if !l.shows(c) {",
 			"if false {"}},
-			test("TestAnswersThatAreNoLease")},
+			test("TestUnexpectedResponsesAreClassifiedAndExplained")},
 		{"a Lease of a coordinated election is a lock", "kubernetes/store.go", []change{{
 			"if l.coordinated() {",
 			"if false {"}},
-			test("TestAnswersThatAreNoLease")},
+			test("TestUnexpectedResponsesAreClassifiedAndExplained")},
 		{"a sweep deletes any version of a Lease", sweep, []change{{
 			`, "resourceVersion": l.Metadata.ResourceVersion`,
 			""}},

@@ -9,12 +9,12 @@ func objectMutants() []mutant {
 		return mutant{"storehttp: " + name, "internal/storehttp/client.go", []change{{from, to}}, suite{"internal/storehttp", test}}
 	}
 	line := func(name, from, to string) mutant {
-		return mutant{"objects: " + name, "driver/line.go", []change{{from, to}}, suite{"record", "TestAForeignHolder"}}
+		return mutant{"objects: " + name, "driver/line.go", []change{{from, to}}, suite{"record", "TestAForeignHolderIsRespectedAndListed"}}
 	}
 	const (
 		early      = "TestNoClaimEndsEarlyWhileOneKindOfClockIsRight"
 		paused     = "TestAGrantAfterAPauseOfTheMachineLastsForItsTTL"
-		unanswered = "TestAnAcquireWithoutAnAnswer"
+		unanswered = "TestAnAcquireWithoutAResponseIsSafeIfItArrivesLate"
 	)
 	return []mutant{
 		in("stamps.go", "the servers' clocks suffice", "min(servers, clients)-skew", "servers-skew", early),
@@ -23,8 +23,8 @@ func objectMutants() []mutant {
 		in("stamps.go", "the servers' clocks suffice a day later", "if clients < -skew {", "if servers > 2*keepUnused || clients < -skew {", early),
 		in("stamps.go", "a date is exact", "c.date.Add(time.Second + now.Sub(c.sent))", "c.date.Add(now.Sub(c.sent))", early),
 		in("stamps.go", "no time has passed since the last answer", "c.date.Add(time.Second + now.Sub(c.sent))", "c.date.Add(time.Second)", early),
-		in("stamps.go", "a client in a far year blocks a key", "if clients < -skew {", "if false {", "TestWhenANewProcessSeesTheEnd"),
-		in("stamps.go", "an unknown clock is an early one", "if s.Date.IsZero() || s.Wall.IsZero() {", "if false {", "TestAForeignHolder"),
+		in("stamps.go", "a client in a far year blocks a key", "if clients < -skew {", "if false {", "TestANewProcessSeesAnExpiryAtTheExpectedTimeUnderClockSkew"),
+		in("stamps.go", "an unknown clock is an early one", "if s.Date.IsZero() || s.Wall.IsZero() {", "if false {", "TestAForeignHolderIsRespectedAndListed"),
 		in("stamps.go", "a token is from the client's clock", "return now.Add(c.offset)", "return now", "TestTokensRiseAfterADeletionWhateverTheClientsClocksSay"),
 		in("objectstore.go", "a renewal may change nothing", "max(1, left-1)", "left", "TestTheRenewalOfANewProcessIsWritten"),
 		in("objectbody.go", "each write restarts all claims", "stamps[e.Entry]; unchanged {", "stamps[e.Entry]; unchanged && false {", "TestAWriteChangesOnlyTheStampOfItsClaim"),
@@ -36,7 +36,7 @@ func objectMutants() []mutant {
 		in("objectstore.go", "a stamp from before a pause stays", "stamp.Date = date.UTC()", "_ = date", paused),
 		in("objectstore.go", "a claim that a rival has ended is granted", "if b.stampedBy(sent.write()) < sent.stampedBy(sent.write()) {", "if false {", paused),
 		in("decide.go", "a token is from the latest time that the store may have", "latest.Wall = earliest.Wall //", "//", "TestASlowReadMakesNoTokenFromTheFuture"),
-		in("objectbody.go", "our holder outlasts a foreign one", "return e.Held || e.ID == f.ID", "return e.ID == f.ID", "TestAForeignHolder"),
+		in("objectbody.go", "our holder outlasts a foreign one", "return e.Held || e.ID == f.ID", "return e.ID == f.ID", "TestAForeignHolderIsRespectedAndListed"),
 		line("a foreign holder with our ID is a grant", "case inLine && l.Entries[i].Foreign:", "case false:"),
 		line("a foreign holder with our ID is renewed", "\t\te.Foreign,", ""),
 		line("a release ends a foreign holder", "case l.Entries[i].Foreign:", "case false:"),

@@ -8,7 +8,7 @@ func passingMutants() []mutant {
 	const queue, order = "internal/backlog/queue.go", "record/internal/pace/order.go"
 	backlog := func(test string) suite { return suite{"internal/backlog", test} }
 	exact, wake := backlog("TestASharePassesExactlyThoseThatItDoesNotDelay"), backlog("TestWakeNotifiesThoseThatOneWriteCanGrant")
-	howLong := suite{"record", "TestHowLongSharesPassAWaiterThatHasRoom"}
+	howLong := suite{"record", "TestSharesPassAStalledWaiterOnlyAsItsKindAllows"}
 	late := suite{"record/internal/pace", "TestQueuedSharesMakeWayForALateHolder"}
 	return []mutant{
 		in("no share passes", queue, "q.InOrder || c.Exclusive()", "true", suite{"record", "TestReadersRecoverAfterOneWrite"}),

@@ -15,7 +15,7 @@ func s3Mutants() []mutant {
 			suite{"s3", "TestShortTroubles"}},
 		{"troubles: a client stays on a connection of HTTP/2", "internal/storehttp/connection.go", []change{{
 			"req.Close = true", ""}},
-			suite{"internal/storehttp", "TestAServerThatFailsIsLeft"}},
+			suite{"internal/storehttp", "TestTheClientFailsOverFromAFailingServer"}},
 		{"throttle: a write with an old ETag is sent again", bucket, []change{{
 			"o.ETag == old {", "true {"}},
 			suite{"s3", "TestAThrottledWriteIsNotRepeatedAfterARivals"}},
@@ -36,28 +36,28 @@ func s3Mutants() []mutant {
 			suite{"s3", "TestWaitersKeepTheirPlacesInAShortOutage"}},
 		{"outage: a crowd takes a limit for an outage", "internal/throttle/throttle.go", []change{{
 			"c.loaded && read != old", "false"}},
-			suite{"internal/throttle", "TestWhichRefusalsCount"}},
+			suite{"internal/throttle", "TestAnOutageCountsOnceButRejectionsAmongRivalWritesAddUp"}},
 		{"outage: a suspicion costs a place", "record/internal/pace/throttle.go", []change{{
 			"r.Stored && !now.Before(t.until)", "false"}},
-			suite{"record/internal/pace", "TestWhoWritesAThrottledKey"}},
+			suite{"record/internal/pace", "TestWaitersYieldToHoldersOnAThrottledKey"}},
 		{"outage: a waiter pauses for a third of its TTL", "internal/storehttp/patience.go", []change{{
 			"c.TTL / 6, urgent", "c.TTL / 3, urgent"}},
 			suite{"s3", "TestWaitersKeepTheirPlacesInAShortOutage"}},
 		{"throttle: the first waiter waits for a quiet key", "record/internal/pace/throttle.go", []change{{
 			"!r.Stored && r.Place > 1", "!r.Stored"}},
-			suite{"record/internal/pace", "TestWhoWritesAThrottledKey"}},
+			suite{"record/internal/pace", "TestWaitersYieldToHoldersOnAThrottledKey"}},
 		{"throttle: the queue has any length", "record/internal/pace/throttle.go", []change{{
 			"r.Place > k.throttledPlaces(r.TTL)", "false"}},
-			suite{"record/internal/pace", "TestWhoWritesAThrottledKey"}},
+			suite{"record/internal/pace", "TestWaitersYieldToHoldersOnAThrottledKey"}},
 		{"throttle: a waiter that has missed a free place asks at the usual time", "record/internal/pace/throttle.go", []change{{
 			"a.ClaimWait = wait", "a.ClaimWait = 0"}},
-			suite{"record/internal/pace", "TestWhoWritesAThrottledKey"}},
+			suite{"record/internal/pace", "TestWaitersYieldToHoldersOnAThrottledKey"}},
 		{"throttle: a late holder waits for a proof", "record/internal/pace/throttle.go", []change{{
 			"now.Sub(t.last) < countFor", "false"}},
-			suite{"record/internal/pace", "TestWhoWritesAThrottledKey"}},
+			suite{"record/internal/pace", "TestWaitersYieldToHoldersOnAThrottledKey"}},
 		{"throttle: quick writes don't end it", "record/internal/pace/throttle.go", []change{{
 			"writes < otherRecord", "false"}},
-			suite{"record/internal/pace", "TestWhatShowsThatAKeyIsThrottled"}},
+			suite{"record/internal/pace", "TestAKeyCountsAsThrottledOnlyAfterRepeatedRecentRejections"}},
 		{"throttle: a store counts as throttled for ever", "record/advice.go", []change{{
 			"time.Since(*last) < pace.StoreThrottledFor", "true"}},
 			suite{"s3", "TestAnOutageDuringTheProbeThrottlesNoClientForLong"}},
@@ -72,10 +72,10 @@ func s3Mutants() []mutant {
 			suite{"s3", "TestLocksWorkWithHarmlessHabitsOfServers"}},
 		{"200 with an error of S3 in its body is a grant", bucket, []change{{
 			`code == "" && etag(a) != ""`, `etag(a) != ""`}},
-			suite{"s3", "TestBusyDownAndRefusedStayApart"}},
+			suite{"s3", "TestErrorResponsesAreClassifiedAndExplained"}},
 		{"each 404 of S3 is a free key", bucket, []change{{
 			` && ParseFailure(a.Body).Code == "NoSuchKey":`, ":"}},
-			suite{"s3", "TestBusyDownAndRefusedStayApart"}},
+			suite{"s3", "TestErrorResponsesAreClassifiedAndExplained"}},
 		{"the probe of S3 leaves If-Match out", probe, []change{{
 			"return (*Probe).writeOverOld, ", "return (*Probe).readAgain, "}},
 			unfit},
@@ -84,7 +84,7 @@ func s3Mutants() []mutant {
 			unfit},
 		{"the probe of S3 takes any error for a refusal", probe, []change{{
 			"driver.ErrUnsupported, header)\n	}\n	return err", "driver.ErrUnsupported, header)\n	}\n	_ = err\n	return nil"}},
-			suite{"s3", "TestAProbeInDoubtProvesNothing"}},
+			suite{"s3", "TestAnInconclusiveProbeGrantsNothingAndIsRetried"}},
 		{"the probe of S3 overwrites the object of another program", probe, []change{{
 			`if o.ETag != "" && !bytes.HasPrefix(`, `if false && !bytes.HasPrefix(`}},
 			suite{"s3", "TestTheProbeOverwritesNoObjectOfAnotherProgram"}},

@@ -9,7 +9,7 @@ func zooKeeperMutants() []mutant {
 	}
 	guard, sweep, pool := in("TestGuards"), in("TestSweep"), in("TestNoSessionOutgrowsATransaction")
 	listing, complete := in("TestACrowdSharesAListing"), in("TestAListingIsCompleteUntilANodeIsCreated")
-	travel, pipeline := in("TestAClaimTravels"), in("TestReadsFollowACreate")
+	travel, pipeline := in("TestAClaimMovesSafelyBetweenProcesses"), in("TestReadsFollowACreate")
 	try := in("TestATryWaitsOnlyForSharesThatLeaveRoom")
 	return []mutant{
 		try("try: a waiter's last attempt waits", "try.go", "hasNode && l.entries[i].Queue", "false"),
@@ -28,7 +28,7 @@ func zooKeeperMutants() []mutant {
 		pipeline("a grant leaves a second copy of its create", "fastpath.go", "l.stat.NumChildren > 1", "false"),
 		pipeline("a release leaves a second copy of its create", "pipeline.go", "a.countNodes(a.c.ID, 1)", ""),
 		in("TestNoGrantOutlivesItsSession")("the next session bounds a grant", "grant.go", "expiries.Load() != expiries", "expiries.Load() < expiries"),
-		in("TestAGreetingIsNoCreate")("a greeting is taken for a create", "connection.go", "connected := w.dialer.current.Load() == w", "connected := true"),
+		in("TestAHandshakeIsNotMistakenForACreate")("a greeting is taken for a create", "connection.go", "connected := w.dialer.current.Load() == w", "connected := true"),
 
 		guard("a claim is granted without room", "acquire.go", "case l.room(i, c):", "case true:"),
 		guard("a new claim takes itself for the only one", "fastpath.go", "l.stat.NumChildren == 1", "l.stat.NumChildren >= 1"),
@@ -102,7 +102,7 @@ func zooKeeperMutants() []mutant {
 		complete("a listing outlives the node of its key", "listing.go", "s.czxid == st.Czxid && ", ""),
 		complete("a listing trusts a counter at its end", "listing.go", " && s.created < lastNumber", ""),
 		in("TestAClaimWithRoomPassesTheWaiters")("overdue waiters become urgent", "line.go", "if t.urgency < overdue {", "if true {"),
-		in("TestAWaiterKeepsItsTrail")("a long queue loses its trails", "claimstates.go", "return w.claimState, true", "_ = w"),
+		in("TestAWaitersClaimStateIsNotEvicted")("a long queue loses its trails", "claimstates.go", "return w.claimState, true", "_ = w"),
 		in("TestFastPath")("a waiter reads the node that was deleted", "wait.go", "if w.deleted {", "if false {"),
 
 		in("TestTheGrantTellsTheEffectiveTTL")("a grant outlasts its session", "grant.go", "min(g.TTL, b.dialer.sessionTimeout()-age-age/50)", "g.TTL - age"),

@@ -10,7 +10,7 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-func TestOnlySilenceIsAskedAgain(t *testing.T) {
+func TestOnlyAMissingResponseIsRetried(t *testing.T) {
 	silence, broken := workers.ErrNoAnswer, errors.New("broken")
 	lost := errors.Join(silence, driver.ErrLost)
 	interrupted := errors.New("sqlstore: write the row: the connection stopped responding")

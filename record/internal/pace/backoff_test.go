@@ -10,7 +10,7 @@ import (
 const ms = time.Millisecond
 
 // In a burst many waiters come at once, and few of them have reached the record yet.
-func TestTheRulesForABurst(t *testing.T) {
+func TestBackoffInABurstStaysWithinItsLimits(t *testing.T) {
 	const large = 32 << 10
 	holder := func(left time.Duration) []pace.Hold { return []pace.Hold{{Left: left, TTL: 30 * time.Second}} }
 	for name, c := range map[string]struct {

@@ -7,7 +7,7 @@ import (
 	"github.com/pawlock/pawl/record/internal/pace"
 )
 
-func TestWhatShowsThatAKeyIsThrottled(t *testing.T) {
+func TestAKeyCountsAsThrottledOnlyAfterRepeatedRecentRejections(t *testing.T) {
 	type swap struct {
 		answers int
 		won     bool
@@ -38,7 +38,7 @@ func TestWhatShowsThatAKeyIsThrottled(t *testing.T) {
 	}
 }
 
-func TestWhoWritesAThrottledKey(t *testing.T) {
+func TestWaitersYieldToHoldersOnAThrottledKey(t *testing.T) {
 	const ttl = 30 * time.Second
 	held := func(left time.Duration) pace.Key {
 		return pace.Key{Holders: 1, Others: []pace.Hold{{Left: left, TTL: ttl}}}
