@@ -116,3 +116,14 @@ testClock("a stopwatch does not go back if only some readings of the uptime are 
   s.now += 100;
   assert.equal(elapsed() - before, 100);
 });
+
+testClock("a stopwatch does not go back if a reading of the uptime is rounded down after a suspend", (s) => {
+  s.resolution = 125;
+  s.now = 125;
+  const elapsed = stopwatch();
+  s.slept = 1750;
+  const before = elapsed();
+  s.resolution = 1000;
+  s.now += 100;
+  assert.equal(elapsed() - before, 100);
+});
