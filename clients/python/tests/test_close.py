@@ -280,6 +280,17 @@ class StoppingPrivateServer(Stage):
         self.client.close()
         self.assertEqual((self.now, sorted(self.warnings)), (0.5, ["a", "b", "c"]))
 
+    def test_the_responses_to_other_requests_do_not_extend_the_resends(self):
+        def pause_and_get_a_response(seconds):
+            self.pause(seconds)
+            self.client._server.send("renew", "other", {}, HUNG)
+
+        self.patch("pawlock._server.time", mock.Mock(sleep=pause_and_get_a_response))
+        self.script("release", *[(0, *STOPPING)] * 50)
+        self.client.mutex("k").acquire()
+        self.client.close()
+        self.assertEqual((self.now, self.warnings), (0.5, ["k"]))
+
     def test_each_interrupted_wait_resends_its_withdrawal(self):
         for _ in range(2):
             self.now += 60
