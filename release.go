@@ -88,7 +88,7 @@ func (l *Lease) Release(ctx context.Context) error {
 func (k *claim) endRelease(claim driver.Claim, sent time.Duration, err error) error {
 	c := k.client
 	now := c.now().At
-	confirmed := err == nil || errors.Is(err, driver.ErrLost) // either way, the store no longer has the claim
+	confirmed := err == nil || errors.Is(err, driver.ErrLost) // either way, the store has decided
 
 	k.mu.Lock()
 	close(k.releasing)
@@ -246,7 +246,7 @@ func (c *Client) release(ctx context.Context, claim driver.Claim, giveUpAt time.
 		}
 
 		switch {
-		case err == nil, errors.Is(err, driver.ErrLost): // the store no longer has the claim
+		case err == nil, errors.Is(err, driver.ErrLost): // the store has decided
 			return err
 		case retry.Hopeless(err): // the store's client is closed, or the store denies permission
 			return err

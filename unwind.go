@@ -37,19 +37,36 @@ func (w *waiter) leaveClientQueue() *Lease {
 	return w.handed
 }
 
-// discard ends l, which no caller has received, and frees its key in the background.
-func (l *Lease) discard() {
+// unwind discards the leases that a Multi had acquired before the panic.
+func (m MultiLease) unwind() {
+	for _, l := range m {
+		if l.root != nil {
+			_ = l.leave() // the key belongs to an enclosing lease
+			continue
+		}
+		if l.discard() {
+			// Observer.Acquired has returned for l, so Released must follow. Nobody waits for that call.
+			c := l.claim.client
+			go c.opts.Observer.released(l, c.now().At-l.began, nil)
+		}
+	}
+}
+
+// discard ends l, which no caller has received, and frees its key in the background. It reports false
+// if l had already ended.
+func (l *Lease) discard() bool {
 	k := l.claim
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if l.cause != nil {
-		return // it was lost, or Close has released it
+		return false // it was lost, or Close has released it
 	}
 
 	k.term.Release(k.client.now())
 	k.end(ErrReleased)
 	k.queue.leaseEnded(l)
 	k.withdrawInBackground()
+	return true
 }
 
 // withdrawDetached frees the key of a detached claim whose handle no caller has received.

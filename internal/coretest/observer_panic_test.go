@@ -145,9 +145,40 @@ func TestAPanicInTheObserverDoesNotBlockTheClientsQueue(t *testing.T) {
 					t.Errorf("got %d callers that have finished, want the 3 others", got)
 				}
 				wantFree(t, store, "k")
+				call() // a waiter that was left in the queue would now be its head
 			})
 		})
 	}
+}
+
+// The observer has panicked with its mutex locked, so each later call of Released blocks.
+func TestAPanicInAMultiFreesItsKeysWithoutWaitingForTheObserver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		released, unblock := make(chan string, 1), make(chan struct{})
+		defer close(unblock)
+		observer := panicsIn("Acquired", "k")
+		observer.Released = func(l *pawl.Lease, _ time.Duration, _ error) {
+			released <- l.Key()
+			<-unblock
+		}
+		store := new(memory.Store)
+		c := newClient(t, memory.New(store), &pawl.Options{Observer: observer})
+		outer := acquire(t, c.Mutex("i"))
+
+		multi := c.Multi(c.Mutex("i").Reentrant(), c.Mutex("j"), c.Mutex("k"))
+		wantPanic(t, func() { multi.Acquire(outer.Context(t.Context())) })
+		if synctest.Wait(); !outer.Valid() {
+			t.Error("got the enclosing lease ended, want it held")
+		}
+		if got := <-released; got != "j" {
+			t.Errorf("got Released for %q, want it for the lease whose Acquired has returned", got)
+		}
+		if err := c.Close(); err != nil {
+			t.Error(err)
+		}
+		wantFree(t, store, "j")
+		wantFree(t, store, "k")
+	})
 }
 
 // A queued caller learns of the holder only when it gives up.

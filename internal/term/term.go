@@ -187,7 +187,7 @@ func (t *Term) Release(now Instant) bool {
 // deadline. HandOver reports false if the next goroutine should request its own grant instead.
 func (t *Term) HandOver(now Instant) (Term, bool) {
 	if t.Left(now) < t.ttl/3 {
-		return Term{}, false // renewals are failing
+		return Term{}, false // renewals are failing, or MaxHold is near
 	}
 	next := *t
 	next.granted = now.At // MaxHold counts from here

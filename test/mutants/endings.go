@@ -29,10 +29,11 @@ func endingMutants() []mutant {
 		{"ending: a second Close waits for its own caller", "lease.go", []change{{".beginTask()", ".beginStoreTask()"}, {".endTask()", ".endStoreTask()"}},
 			core("TestAnObserverThatClosesDoesNotWaitForItself")},
 
-		in("a panic leaves the lease", "unwind.go", "l.discard()", "", panics),
+		in("a panic leaves the lease", "unwind.go", "\t\tl.discard()\n", "", panics),
 		in("a panic leaves the claim", "unwind.go", "w.withdraw()", "", panics),
 		in("a panic leaves a detached lock", "handle.go", "k.withdrawDetached()", "", panics),
-		in("a panic leaves a Multi's earlier locks", "multi.go", "if mustUnwind {", "if mustUnwind && false {", panics),
+		in("a panic leaves a Multi's earlier locks", "multi.go", "held.unwind()", "", panics),
+		in("a panic in a Multi ends the enclosing lease", "unwind.go", "l.root != nil", "false", core("TestAPanicInAMultiFreesItsKeysWithoutWaitingForTheObserver")),
 		in("a panic leaves the waiter queued", "unwind.go", "l = w.leaveClientQueue()", "", queue),
 		in("a panic in Resume frees the key", "unwind.go", "case w.lock.resumed:", "case false:", core("TestAPanicInTheObserverLeavesAHandleUsable")),
 
