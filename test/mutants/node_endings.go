@@ -43,6 +43,7 @@ func nodeEndingMutants() []mutant {
 		in("a close repeats its release to any store", "lease.ts", "this.#server.isChildProcess && ", "", closing),
 		in("a close repeats a denied release", "lease.ts", "isChildProcess && error instanceof UnavailableError", "isChildProcess", closing),
 		in("a close repeats its release for ever", "lease.ts", " && elapsed() < resendFor", "", closing),
+		in("a closed leader promises a retry", "election.ts", "if (server.closing) continue;", "", closing),
 		in("a close ignores retryMs", "lease.ts", "this.#server.retryMs ?? RESEND_ON_CLOSE_FOR", "RESEND_ON_CLOSE_FOR", closing),
 
 		in("a waiter has near misses", "claim.ts", "waitMs === 0 && this.fields.every_ms", "this.fields.every_ms", mistakes),

@@ -25,6 +25,7 @@ func pythonEndingMutants() []mutant {
 		in("a broken connection gets no resend", server, "connection_error is not None and", "False and", closing),
 		in("a timeout gets a resend", server, " and not isinstance(connection_error, TimeoutError)", "", closing),
 		in("each lease extends the limit", server, "min(self._resend_until, now + RESEND_FOR)", "now + RESEND_FOR", closing),
+		in("a closed leader promises a retry", "_election.py", `won[0]._loss_reason == "closed"`, "False", closing),
 		in("each response extends the limit", server, "min(give_up, self._resend_until)", "self._resend_until", closing),
 		in("the limit on resends outlasts a response", server, "            self._resend_until = math.inf\n", "", closing),
 		in("a withdrawal gets no resend", "_claim.py", `send_last("withdraw", self._key, self._body(0))`, `send("withdraw", self._key, self._body(0), 1)`, closing),

@@ -1,8 +1,9 @@
 import { UnavailableError } from "./errors.js";
+import type { Server } from "./server.js";
 import type { Lease, Lock } from "./types.js";
 
 /** Calls work whenever it holds lock, until work ends without a loss. */
-export async function lead<T>(lock: Lock, work: (lease: Lease) => T | PromiseLike<T>, signal?: AbortSignal): Promise<T> {
+export async function lead<T>(server: Server, lock: Lock, work: (lease: Lease) => T | PromiseLike<T>, signal?: AbortSignal): Promise<T> {
   for (;;) {
     let won: Lease | undefined;
     try {
@@ -10,6 +11,7 @@ export async function lead<T>(lock: Lock, work: (lease: Lease) => T | PromiseLik
     } catch (error) {
       // The errors of another lock, which the work takes, pass.
       if (signal?.aborted || !(won ? won.signal.aborted : error instanceof UnavailableError)) throw error;
+      if (server.closing) continue; // The next campaign rejects instead of retrying.
       process.emitWarning(`${(error as Error).message}. The candidate will retry`, "PawlWarning");
     }
   }

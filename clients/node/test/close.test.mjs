@@ -123,3 +123,10 @@ for (const { name, options, errors, releases, warns } of [
     if (warns) assert.match(warn.mock.calls[0].arguments[0], /^release "k": .*\. The lock will expire after its TTL$/);
   });
 }
+
+test("a leader whose client is closed promises no retry", async (t) => {
+  const warning = t.mock.method(process, "emitWarning", () => {});
+  const client = new MemoryClient();
+  await assert.rejects(client.election("k").run(() => client.close()), /client is closed/);
+  assert.equal(warning.mock.callCount(), 0);
+});

@@ -114,6 +114,12 @@ class Close(Stage):
         self.assertEqual(len(self.sent["release"]), 2)
         self.assertEqual(self.warnings, [])
 
+    def test_a_leader_whose_client_is_closed_promises_no_retry(self):
+        with mock.patch("logging.Logger.warning") as warning:
+            with self.assertRaisesRegex(PawlError, "client is closed"):
+                self.client.election("k").run(lambda _: self.client.close())
+            warning.assert_not_called()
+
     def test_a_finished_release_is_not_repeated(self):
         self.client.mutex("k").acquire().release()
         self.client.close()
@@ -283,7 +289,7 @@ class StoppingPrivateServer(Stage):
     def test_the_responses_to_other_requests_do_not_extend_the_resends(self):
         def pause_and_get_a_response(seconds):
             self.pause(seconds)
-            self.client._server.send("renew", "other", {}, HUNG)
+            self.client._server.send("withdraw", "other", {}, HUNG)
 
         self.patch("pawlock._server.time", mock.Mock(sleep=pause_and_get_a_response))
         self.script("release", *[(0, *STOPPING)] * 50)
