@@ -36,8 +36,8 @@ func pythonEndingMutants() []mutant {
 		in("the job of a multi does not count", "_multi.py", "            lease._start_job()", "            pass", closing),
 		in("the job of a task does not count", "_lock.py", "claim.operation)\n        lease._start_job()", "claim.operation)", outcomes),
 
-		in("a multi expires during its release", "_multi.py", "if lease._stop(to_release=True):\n                    releases.callback(lease._release, began, None)",
-			"if not lease._released:\n                    releases.callback(lease.release)", multi),
+		in("a multi expires during its release", "_multi.py", "lease._stop_before_release()", "pass", multi),
+		in("a stopped lease is never released", lease, " or self._release_is_owed", "", multi),
 		in("an expired lease gets a long timeout", lease, "if _clock.now() >= self._expires_at:\n            return LAST_TIMEOUT", "if False:\n            return LAST_TIMEOUT", multi),
 
 		in("an exit hides a loss", "_held.py", "            self._warn_of_hidden_loss(error)\n", "", outcomes),
@@ -53,7 +53,8 @@ func pythonEndingMutants() []mutant {
 		in("a clean-up swallows a time limit", "_signals.py", " and not is_from_handler(error)", "", signals),
 		in("the link swallows a time limit", "_transport/_link.py", fromHandler, "if False:", signals),
 		in("a server's start hides a time limit", "_transport/_unix.py", fromHandler, "if False:", signals),
-		in("an observer swallows a time limit", "_events.py", fromHandler, "if False:", signals),
+		in("an observer swallows a time limit", "_events.py", "if _signals.is_from_signal(error):", "if False:", signals),
+		in("an observer's own error counts as a signal", "_signals.py", "was_interrupted and ", "", signals),
 		in("a fence swallows a time limit", "_fence.py", fromHandler, "if False:", signals),
 
 		in("a waiter is warned of near misses", "_claim.py", "if self.wait:  # A caller", "if False:  # A caller", mistakes),

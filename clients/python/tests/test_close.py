@@ -120,6 +120,15 @@ class Close(Stage):
                 self.client.election("k").run(lambda _: self.client.close())
             warning.assert_not_called()
 
+    async def test_a_cancellation_passes_through_the_block_of_a_test_double(self):
+        lock = self.client.mutex("k")
+        double = mock.create_autospec(Lease, instance=True)  # It lacks the attribute lost.
+        double._release_operation.return_value = None
+        self.patch("pawlock.Lock.acquire_async", mock.AsyncMock(return_value=double))
+        with self.assertRaises(asyncio.CancelledError):
+            async with lock:
+                raise asyncio.CancelledError
+
     def test_a_finished_release_is_not_repeated(self):
         self.client.mutex("k").acquire().release()
         self.client.close()

@@ -42,6 +42,17 @@ class Release(Stage):
         self.assertFalse(leases.lost.is_set())
         self.assertEqual(len(self.sent["release"]), 4)
 
+    def test_each_lease_has_its_own_time_for_retries(self):
+        leases = self.client.multi(*map(self.client.mutex, "ab")).acquire()
+        self.script("release", (16, 503, {}), (0, 503, {}))
+        leases.release()
+        self.assertEqual(len(self.sent["release"]), 3)
+
+    def test_a_spy_sees_the_release_of_each_lease(self):
+        with mock.patch.object(Lease, "release", autospec=True, side_effect=Lease.release) as release:
+            self.client.multi(*map(self.client.mutex, "ab")).acquire().release()
+        self.assertEqual((release.call_count, len(self.sent["release"])), (2, 2))
+
     def test_a_lease_that_has_expired_meanwhile_gets_a_short_timeout(self):
         leases = self.client.multi(*map(self.client.mutex, "abcd")).acquire()
         self.script("release", *[(16, 503, {})] * 4)

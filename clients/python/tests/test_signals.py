@@ -69,6 +69,13 @@ class TimeLimit(Stage):
             self.assert_arrives(client.mutex("k").acquire)
             self.assertEqual(self.sent["release"], [{"handle": "h", "retry": True}])
 
+    def test_an_observer_that_calls_a_handler_itself_interrupts_nobody(self):
+        observer = mock.Mock(spec=Observer)
+        observer.acquired.side_effect = on_time_limit
+        with Client(self.url, observer=observer) as client, mock.patch("logging.Logger.handle"):
+            client.mutex("k").acquire().release()
+        observer.acquired.assert_called_once()
+
     def test_the_next_address_is_not_dialled(self):
         sockets = mock.Mock()
         sockets.getaddrinfo.return_value = [(socket.AF_INET, 0, 0, "", name) for name in ("slow", "next")]

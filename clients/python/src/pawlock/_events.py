@@ -44,7 +44,7 @@ def _interrupts_the_caller(error: BaseException) -> bool:
     can_be_interrupted = _native.green() or threading.current_thread() is threading.main_thread()
     if not can_be_interrupted:
         return False
-    if _signals.is_from_handler(error):  # It may be an ordinary Exception, such as a task queue's time limit.
+    if _signals.is_from_signal(error):  # It may be an ordinary Exception, such as a task queue's time limit.
         return True
     return not isinstance(error, Exception | asyncio.CancelledError)
 

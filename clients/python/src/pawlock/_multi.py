@@ -69,15 +69,12 @@ class MultiLease(Held):
 
     def release(self) -> None:
         """Release all locks, and then raise LockLostError if one was lost."""
-        began = _clock.now()
         with ExitStack() as releases:  # It runs all its callbacks, even if a signal handler interrupts one.
             for lease in self:
+                releases.callback(_release_without_loss, lease)
                 # Stop all leases before the first request. Otherwise, in an outage, one lease would expire
                 # while the release of another is retried, and finished work would count as lost.
-                if lease._stop(to_release=True):
-                    releases.callback(lease._release, began, None)
-                else:
-                    releases.callback(lease._deliver_events)  # Client.close may have queued a "lost" event.
+                lease._stop_before_release()
 
         # Raise outside the ExitStack, which would drop the error of the caller's work from the context.
         if why := self._loss():
@@ -181,3 +178,9 @@ class Multi(Blocks[MultiLease]):
         claim.auto_renew &= self._auto_renew
         claim.owner = None  # Until it has all keys, a multi can time out and release without its task.
         return claim
+
+
+def _release_without_loss(lease: Lease) -> None:
+    """Release lease, and leave the report of its loss to the caller."""
+    with suppress(LockLostError):
+        lease.release()
