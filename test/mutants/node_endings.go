@@ -28,7 +28,7 @@ func nodeEndingMutants() []mutant {
 
 		in("an abort reason counts as a refusal", "claim.ts", "signal.throwIfAborted(); // Its reason", "// Its reason", abort),
 		in("an abort reason counts as a response", "server.ts", "turn.came && isRefusal", "isRefusal", abort),
-		in("a multi starts over after another lock's loss", "multi.ts", " && held.some(({ signal }) => signal.reason === error)", "", abort),
+		in("a multi starts over after another lock's loss", "multi.ts", " && !waiting", "", abort),
 		in("a multi's signal throws a later loss", "multi.ts", "lost.signal.reason ?? ", "", multi),
 		in("a close uses up the period of a waiting multi", "lease.ts", "this.#retryAllowed || this.#provisional", "this.#retryAllowed", multi),
 		in("a multi that has run leaves its job due", "multi.ts", "for (const lease of held) lease.countRun();", "", outcomes),

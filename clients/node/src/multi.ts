@@ -12,9 +12,12 @@ export async function acquireAll(takes: Take[], waitMs: number): Promise<Leases>
   for (const elapsed = stopwatch(); ; ) {
     const held: RenewedLease[] = [];
     let lost: RenewedLease | undefined;
+    let waiting = false;
     try {
       for (const take of takes) {
+        waiting = true;
         const lease = await take(elapsed());
+        waiting = false;
         held.push(lease);
         // Checking all leases after each key would take quadratic time. The oldest reveals a pause.
         lease.signal.addEventListener("abort", () => (lost ??= lease));
@@ -26,8 +29,8 @@ export async function acquireAll(takes: Take[], waitMs: number): Promise<Leases>
     } catch (error) {
       await Promise.allSettled(held.map((lease) => lease.release()));
 
-      // The caller's signal may be that of another lease, whose reason is a LockLostError too.
-      const isOwnLoss = error instanceof LockLostError && held.some(({ signal }) => signal.reason === error);
+      // A wait rejects with the reason of the caller's signal, which may be another lease's LockLostError.
+      const isOwnLoss = error instanceof LockLostError && !waiting;
       if (!isOwnLoss || elapsed() >= waitMs) throw error;
     }
   }

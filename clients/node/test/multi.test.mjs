@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { MemoryClient } from "pawlock";
+import { LockLostError, MemoryClient } from "pawlock";
 
 import { acquireAll } from "./internals.mjs";
 import { stage, times } from "./stage.mjs";
@@ -63,3 +63,16 @@ test("the signal of a multi throws its own reason, although a lock that sorts ea
 function retriesOf(s) {
   return s.sent.filter(({ op }) => op === "release").map(({ retry }) => retry);
 }
+
+test("a multi starts over after its own loss, even if an observer has replaced the lease's signal", async () => {
+  let attempts = 0;
+  const take = async () => {
+    const isLost = ++attempts === 1;
+    const check = () => {
+      if (isLost) throw new LockLostError("lost");
+    };
+    return { signal: new AbortController().signal, check, countRun() {}, release() {} };
+  };
+  await acquireAll([take], Infinity);
+  assert.equal(attempts, 2);
+});
