@@ -60,6 +60,8 @@ func endingMutants() []mutant {
 			suite{"cmd/pawl", "TestOutcomes/also"}),
 		in("a quarantine looks like loading", waiting+"/tell.go", "return quarantined", "return starting", restart),
 		in("loading looks like an outage", waiting+"/tell.go", "return starting", "return outage", restart),
+		in("a stop signal leaves the first attempt behind", waiting+"/waiting.go", "stoppedJob && seen.trouble == nil", "false",
+			suite{waiting, "TestAStopSignalDuringTheFirstAttemptLeavesTheJobDue"}),
 		in("a stop signal uses up a period", "cmd/pawl/leases.go", "p.keepDue(r, &leases{all, s, ttl})", "",
 			suite{"cmd/pawl", "TestAStopSignalThatArrivesWithTheGrantLeavesTheJobDue"}),
 		in("a command that can't start uses up a period", "cmd/pawl/run.go", "p.keepDue(r, h)", "", suite{"cmd/pawl", "TestScripts/once"}),

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"os"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -186,4 +187,23 @@ func TestASkipJustBeforeThePeriodExpiresIsNeverSilent(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The process exits when Acquire returns.
+func TestAStopSignalDuringTheFirstAttemptLeavesTheJobDue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := memory.New(nil)
+		distant := &backendtest.Faulty{Backend: store, After: backendtest.Sleep(time.Second)}
+		signals := make(chan os.Signal, 1)
+		time.AfterFunc(10*time.Millisecond, func() { signals <- os.Interrupt })
+
+		_, _, err := Acquire(distant, &storeurl.URL{Scheme: "mem"}, Request{Keys: []string{"k"}, Every: time.Hour}, signals)
+		if !errors.Is(err, Stopped{os.Interrupt}) {
+			t.Errorf("got %v, want the signal", err)
+		}
+		if state, err := store.Inspect(t.Context(), "k", 1); err != nil || len(state.Holders) > 0 {
+			t.Errorf("got %+v and %v, want a free key", state.Holders, err)
+		}
+		time.Sleep(time.Minute) // for the requests that are still in flight
+	})
 }
