@@ -47,6 +47,42 @@ func TestTheFirstCopyOfAResentAcquireIsWithdrawn(t *testing.T) {
 	})
 }
 
+// Another claim gets the key in between, so the nodes don't recognize the first copy as a duplicate.
+func TestTheFirstCopyOfAResentAcquireDoesNotLockTheKeyAfterItsRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, _ := nodes(3)
+		for i := range n {
+			node := &backendtest.Faulty{Backend: n[i].Backend}
+			node.OnAcquire = func(_ context.Context, c driver.Claim) (driver.Grant, error) {
+				node.OnAcquire = nil
+				time.AfterFunc(2*time.Second, func() { _, _ = node.Backend.Acquire(t.Context(), c) })
+				return driver.Grant{}, io.EOF
+			}
+			n[i].Backend = node
+		}
+		b, err := quorum.New(n, &quorum.Options{Timeout: 3 * time.Second})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer b.Close()
+
+		ids := driver.NewIdentity("test")
+		for range 2 {
+			c := driver.Claim{Key: "k", ID: ids.Next(), Weight: 1, Capacity: 1, TTL: 30 * time.Second}
+			if c.Grant, err = b.Acquire(t.Context(), c); err != nil {
+				t.Fatal(err)
+			}
+			if err := b.Release(t.Context(), c); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(5 * time.Second)
+		if s, err := b.Inspect(t.Context(), "k", 1); err != nil || len(s.Holders) > 0 {
+			t.Errorf("got %v, %v, want a free key", s.Holders, err)
+		}
+	})
+}
+
 func TestEachNodeForcesOutAForeignHolderOnlyOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var revokes atomic.Int32

@@ -37,6 +37,10 @@ type attempt struct {
 	lastSeen      uint64          // the highest token that any node reported; guarded by mu
 	nodeTime      time.Time       // the node's time in the latest response; guarded by mu
 	pending       pendingNodes    // whether the release is still outstanding on no, few or many nodes, as last counted for Close; guarded by mu
+
+	// duplicateUntil has the nodes that got the acquire twice, and the time until which the unanswered
+	// copy can still be granted there. It is usually nil. It is guarded by mu.
+	duplicateUntil map[int]time.Duration
 }
 
 // A call holds the context and the deadlines for the node requests of one backend call.
@@ -82,7 +86,11 @@ func (h *attempt) exchange(l call, r ballot.Request) {
 	s := b.nodes[r.Node]
 	h.mu.Lock()
 	c := h.nodeClaim(r)
+	duplicateUntil := h.duplicateUntil[r.Node]
 	h.mu.Unlock()
+	if r.Op == ballot.Release && b.now() < duplicateUntil {
+		s.release(h, duplicateUntil) // the first copy of the acquire may follow this release, and lock the key again
+	}
 
 	ctx, cancel := context.WithDeadline(l.ctx, b.deadlineOf(l, r.Op, c.TTL))
 	ans, grant, err := s.execute(ctx, r.Op, c)
@@ -90,6 +98,9 @@ func (h *attempt) exchange(l call, r ballot.Request) {
 
 	h.mu.Lock()
 	h.recordDetails(r, ans, grant, err)
+	if ans.Resent && ans.Verdict == ballot.Yes {
+		h.expectDuplicate(r.Node, l.deadline)
+	}
 	next := h.applyResponse(r, ans, b.now())
 	h.stateChanged()
 	h.mu.Unlock()
@@ -99,6 +110,15 @@ func (h *attempt) exchange(l call, r ballot.Request) {
 		s.release(h, b.now()+releaseBackoff) // retry it in the background
 	}
 	h.send(l, next)
+}
+
+// expectDuplicate records that node has granted the second copy of an acquire with the given deadline.
+// mu is held.
+func (h *attempt) expectDuplicate(node int, deadline time.Time) {
+	if h.duplicateUntil == nil {
+		h.duplicateUntil = make(map[int]time.Duration)
+	}
+	h.duplicateUntil[node] = deadline.Sub(h.quorum.epoch) + lateSlack
 }
 
 // deadlineOf returns the deadline of a request of the call l that is sent now.
@@ -128,14 +148,14 @@ func (h *attempt) applyEvent(l call, event func(*ballot.Attempt, time.Duration) 
 // execute asks the node to do op on c.
 func (s *nodeState) execute(ctx context.Context, op ballot.Op, c driver.Claim) (ans ballot.Answer, g driver.Grant, err error) {
 	creates := op == ballot.Acquire || op == ballot.Rejoin
-	sent, resent := false, false
+	copiesSent, resent := 0, false
 	request := func() (time.Time, error) {
 		if creates {
 			if err := s.checkUsable(ctx); err != nil {
 				return time.Time{}, notAsked(err)
 			}
 		}
-		sent = true
+		copiesSent++
 		switch op {
 		case ballot.Acquire:
 			g, err = s.Backend.Acquire(ctx, c)
@@ -153,17 +173,22 @@ func (s *nodeState) execute(ctx context.Context, op ballot.Op, c driver.Claim) (
 
 	ans, err = s.ask(op, func() (time.Time, error) {
 		wall, err := retry.ChangeIfDisconnected(ctx, request)
-		if second := retry.SecondError(err); op == ballot.Acquire && errors.Is(second, driver.ErrHeld) {
-			// The retry after a closed connection found the key held. That is the node's vote, but the
-			// first request may still be granted.
+
+		// After a closed connection the request is sent again. The response to that copy is the node's
+		// vote, but the first copy may still be granted.
+		switch second := retry.SecondError(err); {
+		case op != ballot.Acquire:
+		case errors.Is(second, driver.ErrHeld):
 			err = second
 			resent = true
+		case err == nil:
+			resent = copiesSent > 1
 		}
 		return wall, err
 	})
 	ans.Resent = resent
 	ans.Value = g.Token
-	ans.Unsent = !sent
+	ans.Unsent = copiesSent == 0
 
 	startsTTL := op == ballot.Acquire || op == ballot.Renew
 	if ans.Verdict == ballot.Yes && startsTTL {

@@ -139,7 +139,10 @@ func (s *nodeState) releaseOne(h *attempt) bool {
 		h.mu.Unlock()
 		return true
 	}
-	_, value := h.attempt.Seat(s.index)
+	state, value := h.attempt.Seat(s.index)
+	if state == ballot.Never {
+		value = 0 // release by ID alone: our grant is gone, and a duplicate of the acquire gets another token
+	}
 	c := h.nodeClaim(ballot.Request{Node: s.index, Op: ballot.Release, Value: value})
 	h.mu.Unlock()
 

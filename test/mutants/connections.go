@@ -6,6 +6,7 @@ func connectionMutants() []mutant {
 	}
 	try := suite{"internal/coretest", "TestATryIsRepeatedOnceAfterAClosedConnection"}
 	once := suite{"internal/coretest", "TestAForeignHolderIsForcedOutOnlyOnce"}
+	lateCopy := suite{"quorum", "TestTheFirstCopyOfAResentAcquireDoesNotLockTheKeyAfterItsRelease"}
 	twice := suite{"internal/coretest", "TestARequestThatFailsTwiceShowsBothCauses"}
 	refused := suite{"serve", "TestARefusedRepeatRemainsAnUnknownOutcome"}
 	poolSize := suite{"redis/goredis", "TestOnlyAClusterGetsALargePool"}
@@ -30,6 +31,8 @@ func connectionMutants() []mutant {
 		in("a repeated try leaves its first attempt behind", "waiter.go", "w.endHeld()", "w.answer.held", try),
 		in("a repeated try says that nothing was done", "waiter.go", "retry.Unknown(err)", "err", try),
 		in("the second copy decides", repeat, "&repeatedError{first, second}", "second", suite{"internal/coretest", "TestARetriedForceReleaseReportsAnUnknownOutcome"}),
+		in("Redlock forgets the first copy of a grant", "quorum/hold.go", "resent = copiesSent > 1", "resent = false", lateCopy),
+		in("Redlock releases a duplicate by the first token", "quorum/releasequeue.go", "if state == ballot.Never {", "if state == ballot.Asked {", lateCopy),
 		in("Redlock forgets the first copy", "quorum/hold.go", "resent = true", "resent = false", suite{"quorum", "TestTheFirstCopyOfAResentAcquireIsWithdrawn"}),
 		in("go-redis keeps its closed connections", "redis/goredis/goredis.go", "n.dropClosedFor(ctx, key, err)", "", suite{"redis/goredis", "TestIdleConnectionsWereClosed"}),
 		in("rueidis keeps its closed connections", "redis/rueidis/rueidis.go", "n.dropClosed(ctx, c, r.answer.NonRedisError())", "", suite{"redis/rueidis", "TestIdleConnectionsWereClosed"}),
