@@ -1,5 +1,5 @@
 // TypeScript programs that users write, by name. types.cjs compiles each after the prelude.
-// A /*comment*/ is what docs/guides/upgrading.md tells users to add.
+// A /*comment*/ is what CHANGELOG.md tells users to add.
 
 exports.prelude = `
   import { mock } from "node:test";
