@@ -48,6 +48,7 @@ type options struct {
 	short        bool
 	verbose      bool
 	count        int
+	cpu          string // values of GOMAXPROCS, with commas
 	timeout      time.Duration
 	passed       string // see readPassed
 	list         string // see listedJobs
@@ -63,6 +64,7 @@ func main() {
 	flag.BoolVar(&o.short, "short", false, "as for go test, and leave out the tests that need a later round")
 	flag.BoolVar(&o.verbose, "v", false, "as for go test")
 	flag.IntVar(&o.count, "count", 1, "as for go test")
+	flag.StringVar(&o.cpu, "cpu", "", "as for go test")
 	flag.DurationVar(&o.timeout, "timeout", time.Hour, "as for go test")
 	flag.StringVar(&o.passed, "passed", "", "with -short, note in this `file` the tests that pass whole; without, leave those out")
 	flag.StringVar(&o.list, "list", "", "run only the tests in this `file`, whose lines name a package and a test")

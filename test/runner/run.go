@@ -30,7 +30,8 @@ type result struct {
 func (r *runner) run(ctx context.Context, j job) result {
 	res := result{job: j}
 	cmd := exec.CommandContext(ctx, r.binaries[j.build], "-test.v", "-test.paniconexit0", "-test.timeout="+r.timeout.String(),
-		fmt.Sprint("-test.short=", r.short), fmt.Sprint("-test.count=", r.count), "-test.run="+pattern(j.only), "-test.skip="+pattern(j.without))
+		fmt.Sprint("-test.short=", r.short), fmt.Sprint("-test.count=", r.count), "-test.cpu="+r.cpu,
+		"-test.run="+pattern(j.only), "-test.skip="+pattern(j.without))
 	later := "" // a test that has asked for this job stays in it
 	if len(j.only) == 0 {
 		later = r.binaries[j.build] + ".later"
