@@ -5,27 +5,29 @@ import (
 	"sync"
 )
 
-// attemptsInFlight tracks the acquire requests that the store has not responded to. A claim can have
-// several, because a caller may repeat its request with the same id.
-type attemptsInFlight struct {
+// An inFlight tracks unfinished requests by the ID of their claim. A claim can have several, because
+// a caller may repeat its request with the same id. The zero value is ready for use.
+type inFlight[R comparable] struct {
 	mu   sync.Mutex
-	byID map[string][]chan struct{} // guarded by mu; each channel is closed when its attempt has returned
+	byID map[string][]R // guarded by mu
 }
 
-// add records an attempt for the claim id. The caller must pass the result to remove.
-func (f *attemptsInFlight) add(id string) (returned chan struct{}) {
-	returned = make(chan struct{})
+// add records a request for the claim id. The caller must remove it.
+func (f *inFlight[R]) add(id string, request R) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.byID[id] = append(f.byID[id], returned)
-	return returned
+
+	if f.byID == nil {
+		f.byID = make(map[string][]R)
+	}
+	f.byID[id] = append(f.byID[id], request)
 }
 
-func (f *attemptsInFlight) remove(id string, returned chan struct{}) {
+func (f *inFlight[R]) remove(id string, request R) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	close(returned)
-	others := slices.DeleteFunc(f.byID[id], func(c chan struct{}) bool { return c == returned })
+
+	others := slices.DeleteFunc(f.byID[id], func(r R) bool { return r == request })
 	if len(others) == 0 {
 		delete(f.byID, id)
 		return
@@ -33,8 +35,8 @@ func (f *attemptsInFlight) remove(id string, returned chan struct{}) {
 	f.byID[id] = others
 }
 
-// of returns a channel for each attempt that the claim id has in flight now.
-func (f *attemptsInFlight) of(id string) []chan struct{} {
+// of returns the requests that the claim id has in flight now.
+func (f *inFlight[R]) of(id string) []R {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.byID[id])
