@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// A realClock is the default [Clock]. This system has no clock that counts suspensions, so it
+// A realClock is the default [Clock]. Outside Linux, Go's monotonic clock may stop during a
+// suspension, and the standard library has no portable way to read a clock that does not. So it
 // assumes a suspension whenever the wall clock gains more than a second on the monotonic clock.
 // Setting the wall clock forward looks the same, and may expire a lease early, but never late.
 type realClock struct {

@@ -23,9 +23,10 @@ type URL struct {
 	Query          [][2]string // names and values of the other parameters
 	Nodes          []*URL      // the independent servers of a quorum, each with its own password
 
-	// Refresh, if set, returns the password for a new connection.
+	// Refresh, if set, returns the password for a new connection. For a quorum, set it on each of the Nodes.
 	Refresh func() (string, error)
-	// Dial, if set, connects to a server. The opener adds TLS.
+	// Dial, if set, connects to a server. The opener adds TLS. Redlock uses it only if it is set on
+	// each of the Nodes.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	opener  Opener
