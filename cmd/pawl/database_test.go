@@ -2,7 +2,9 @@ package main
 
 import (
 	"database/sql"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
@@ -53,6 +55,31 @@ func TestCommandsOnDatabases(t *testing.T) {
 					return nil
 				},
 			})
+		})
+	}
+}
+
+func TestABinaryLogOfStatementsCausesOneWarning(t *testing.T) {
+	t.Parallel()
+	logging := testserver.StartMariaDB(t, "--log-bin=changes", "--server-id=1").Addr
+	notLogging := testserver.StartMariaDB(t).Addr
+	for _, test := range []struct {
+		name, addr, format string
+		warnings           int
+	}{
+		{"statements", logging, "STATEMENT", 1},
+		{"mixed", logging, "MIXED", 0},
+		{"no binary log", notLogging, "STATEMENT", 0},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			source := "root@tcp(" + test.addr + ")/test"
+			createTables(t, sqlstore.MySQL, "mysql", source)
+			execute(t, "mysql", source, "SET GLOBAL binlog_format = '"+test.format+"'")
+			run := startCommand(t, "mysql://root@"+test.addr+"/test", exec.Command("pawl", "run", "-q", "k", "--", "true"))
+			code := run.wait().ExitStatus()
+			if got := strings.Count(run.stderr.String(), "binlog_format is STATEMENT"); code != 0 || got != test.warnings {
+				t.Errorf("got exit %d and %d warnings, want 0 and %d", code, got, test.warnings)
+			}
 		})
 	}
 }

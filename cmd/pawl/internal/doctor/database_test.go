@@ -205,6 +205,18 @@ func TestMariaDB(t *testing.T) {
 	verdict(t, url, "SQL-REPLICAS", doctor.Unknown, "exclusive", doctor.Unsure)
 	o.run("SET GLOBAL rpl_semi_sync_master_enabled = OFF")
 
+	o.run("SET GLOBAL binlog_format = 'STATEMENT', GLOBAL tx_isolation = 'READ-COMMITTED'")
+	r = examine(t, url)
+	steps := expect(t, r, "SQL-REPLICAS", doctor.Warn)
+	if do := expect(t, r, "SQL-TABLES", doctor.Fail); do != steps {
+		t.Errorf("writes that can't be logged: got the advice %q, want %q", do, steps)
+	}
+	_, lastStep, _ := strings.Cut(steps, "to each replica, and only then ")
+	o.run(lastStep)
+	r = examine(t, url)
+	expect(t, r, "SQL-REPLICAS", doctor.Pass)
+	expect(t, r, "SQL-TABLES", doctor.Pass)
+
 	host, port, _ := net.SplitHostPort(addr)
 	replica := exec.Command("mariadb-binlog", "--no-defaults", "--read-from-remote-server", "--stop-never", "--raw",
 		"--result-file="+t.TempDir()+"/", "--user=root", "--host="+host, "--port="+port, "changes.000001")
