@@ -76,3 +76,28 @@ func TestARequestEndsAtItsTimeoutAndNotWithItsCaller(t *testing.T) {
 		time.Sleep(time.Second)
 	})
 }
+
+// A request's timer is stopped when its context is cancelled. A shared one never is.
+func TestARequestWithALongTimeoutLeavesNoTimer(t *testing.T) {
+	for name, test := range map[string]struct {
+		timeout time.Duration
+		want    error
+	}{
+		"a short timeout shares a timer": {time.Minute, nil},
+		"a long timeout stops its own":   {time.Minute + 1, context.Canceled},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				r, _ := workers.Ask(ctx, new(workers.Workers), test.timeout, func(request context.Context) (context.Context, error) {
+					return request, nil
+				})
+				synctest.Wait()
+				if got := r.Value.Err(); !errors.Is(got, test.want) {
+					t.Errorf("after the response, the request's context: got %v, want %v", got, test.want)
+				}
+			})
+		})
+	}
+}
