@@ -164,7 +164,7 @@ func TestOnlyAnExpiredLeaseGetsNoGracePeriod(t *testing.T) {
 		{name: "deleted early in a period", ttl: 30 * s, period: time.Hour, renewAt: 10 * s, goneAfter: 60 * s},
 		{name: "deleted after a period", ttl: 30 * s, period: time.Minute, renewAt: 55 * s, goneAfter: 10 * s},
 		{name: "expired without a renewal", ttl: 30 * s, goneAfter: 29 * s, expired: "29s"},
-		{name: "expired with a short TTL", ttl: 6 * s, renewAt: 2 * s, goneAfter: 5340 * time.Millisecond, expired: "5.3s"},
+		{name: "expired just now", ttl: 6 * s, renewAt: 2 * s, goneAfter: 5338 * time.Millisecond, expired: "5.3s"},
 		{name: "expired after a period", ttl: 30 * s, period: time.Minute, renewAt: 55 * s, goneAfter: 40 * s, expired: "40s"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
