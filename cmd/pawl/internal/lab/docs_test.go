@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -65,8 +66,8 @@ func TestDocsOfGuaranteesNameTheirScenarios(t *testing.T) {
 	}
 }
 
-// The last column of the README's "How it works" names a scenario.
-func TestTheReadmesNameScenariosThatExist(t *testing.T) {
+// The last column of the README's "How it works" names a scenario in which the row's problem does harm.
+func TestTheReadmesNameScenariosThatShowTheirProblem(t *testing.T) {
 	lastColumn := regexp.MustCompile("(?m)\\| `([a-z-]+)` \\|$")
 	for _, page := range []string{"../README.md", "../README.pt-BR.md"} {
 		rows := lastColumn.FindAllStringSubmatch(read(t, page), -1)
@@ -74,8 +75,14 @@ func TestTheReadmesNameScenariosThatExist(t *testing.T) {
 			t.Errorf("%s: got no scenarios at all: this test does not look where it should", page)
 		}
 		for _, row := range rows {
-			if _, ok := lab.Find(row[1]); !ok {
+			s, ok := lab.Find(row[1])
+			if !ok {
 				t.Errorf("%s: there is no scenario %s", page, row[1])
+				continue
+			}
+			doesHarm := slices.Contains(s.Predicted, lab.LostUpdate) || slices.Contains(s.Predicted, lab.HeldForEver)
+			if !doesHarm {
+				t.Errorf("%s: %s: got the anomalies %v, want a lost update or a lock that is never freed", page, s.Name, s.Predicted)
 			}
 		}
 	}
