@@ -62,6 +62,23 @@ func TestADenialNamesPGPASSWORDOnlyIfItWasUsed(t *testing.T) {
 	}
 }
 
+func TestTheDoctorReportsAWrongPasswordAsADenial(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(*testing.T) rented{"PostgreSQL": rentedPostgres, "MariaDB": rentedMariaDB} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			store := start(t)
+			store.set(t, "ann", "old")
+			doctor := startCommand(t, fmt.Sprintf(store.url, "ann:wrong"), exec.Command("pawl", "doctor"))
+			code := doctor.wait().ExitStatus()
+			out := doctor.stderr.String()
+			if code != exitDenied || !strings.Contains(out, "pawl: cannot use ") {
+				t.Errorf("got exit %d and %q, want 77 and \"cannot use\"", code, out)
+			}
+		})
+	}
+}
+
 func rentedPostgres(t *testing.T) rented {
 	server, admin := postgresWithPasswords(t)
 	return rented{admin, "postgres://%s@" + server.Addr + "/postgres", func(t *testing.T, user, password string) {

@@ -131,9 +131,10 @@ func TimedOut(err error) bool {
 }
 
 // Cannot returns the verb for a message about err: "reach", or "use" if the store
-// answers.
+// answers, or if the cause is no outage, such as a wrong password.
 func Cannot(err error) string {
-	if storehttp.Busy(err) || errors.Is(err, driver.ErrRefused) && !Unanswered(err) {
+	refused := errors.Is(err, driver.ErrRefused) && !Unanswered(err)
+	if refused || storehttp.Busy(err) || !Outage(err) {
 		return "use"
 	}
 	return "reach"
