@@ -187,7 +187,11 @@ func TestOpenDropsTheNewlineAfterAPassword(t *testing.T) {
 func TestTheDoctorWarnsOfRedis6(t *testing.T) {
 	t.Parallel()
 	url := "redis://" + testserver.StartRedis(t, testserver.RedisOptions{Version: "6.2"}).Addr
-	if code, out := ask(t, url, "doctor", "--probe"); code != 0 || !strings.Contains(out, "WARN     REDIS-VERSION") {
+	code, out := ask(t, url, "doctor", "--probe")
+	if code != 0 || !strings.Contains(out, "WARN     REDIS-VERSION") {
 		t.Errorf("got %d, want 0 and a warning: %s", code, out)
+	}
+	if !strings.Contains(out, "-> CONFIG SET appendonly yes, then CONFIG SET appendfsync always (") {
+		t.Errorf("got %s, want one setting in each CONFIG SET, because Redis 6 rejects several", out)
 	}
 }
