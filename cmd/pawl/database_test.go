@@ -84,6 +84,23 @@ func TestABinaryLogOfStatementsCausesOneWarning(t *testing.T) {
 	}
 }
 
+// With a limit on the size of files, SQLite fails to grow its -shm file, as it does on a full disk.
+func TestSQLiteSuggestsAFullDiskAfterAnIOError(t *testing.T) {
+	t.Parallel()
+	for name, script := range map[string]string{
+		"new file":      "ulimit -f 8; pawl run -n k -- true",
+		"existing file": "pawl run k -- true; ulimit -f 8; pawl run -n k -- true",
+	} {
+		t.Run(name, func(t *testing.T) {
+			run := startCommand(t, "sqlite://"+testserver.SQLiteFile(t), exec.Command("sh", "-c", script))
+			run.wait()
+			if got := run.stderr.String(); strings.Count(got, "check whether the disk is full") != 1 {
+				t.Errorf("got %q, want the advice once", got)
+			}
+		})
+	}
+}
+
 // newPostgres returns the name of an empty database on the shared server.
 func newPostgres(t *testing.T) string {
 	t.Helper()
