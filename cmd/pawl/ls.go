@@ -56,7 +56,7 @@ takes an extra request per lock.`,
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.Flags().BoolVar(&waiting, "waiting", false, "list only locks with waiters")
+	cmd.Flags().BoolVar(&waiting, "waiting", false, "list only held locks with waiters")
 	cmd.Flags().StringVar(&order, "sort", "name", "`order`: name, age (longest held first), ttl (next to expire first) or waiters (most first)")
 	cmd.Flags().IntVar(&limit, "limit", 1000, "print at most `n` holders")
 	return cmd

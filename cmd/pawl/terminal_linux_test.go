@@ -206,7 +206,9 @@ func TestForcingAsksForTheName(t *testing.T) {
 	} {
 		c := startTerminal(t, "bash", "-c", "cd "+t.TempDir()+"; "+script)
 		c.see("Type the lock name to continue: ")
-		c.see("WAS RENEWED")
+		c.see("WAS RENEWED or acquired ")
+		c.see(" ago: the holder may be alive.")
+		c.see("Until it stops, two processes may work concurrently")
 		c.enter(test.typed)
 		c.see(test.want)
 		c.wait()

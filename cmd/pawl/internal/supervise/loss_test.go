@@ -245,3 +245,44 @@ func TestAFailedRenewalReportsTheTimeSinceTheGrant(t *testing.T) {
 		})
 	}
 }
+
+func TestAFailedRenewalAnnouncesAStopOnlyIfOneFollows(t *testing.T) {
+	for onLost, want := range map[string]string{
+		"kill":   "and pawl will stop the command 5s before that\n",
+		"signal": "and pawl will not kill the command (--on-lost=signal)\n",
+		"ignore": "and pawl will not kill the command (--on-lost=ignore)\n",
+	} {
+		t.Run(onLost, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				j := newManualJob(t, pawl.DefaultTTL)
+				j.OnLost = onLost
+				lease := j.acquire(t, j.client.Mutex("k"))
+				j.store.Fail(errors.New("down"), backendtest.Renew)
+				_ = lease.Renew(t.Context()) // the observer reports the failure
+				if !strings.HasSuffix(j.said.String(), want) {
+					t.Errorf("got %q, want it to end with %q", &j.said, want)
+				}
+			})
+		})
+	}
+}
+
+func TestAFailedReleaseEstimatesWhenTheLastKeyIsFree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j := newManualJob(t, pawl.DefaultTTL)
+		j.start(t, j.acquire(t, j.client.Mutex("early")), pawl.DefaultTTL)
+		time.Sleep(10 * time.Second)
+		j.leases.MultiLease = append(j.leases.MultiLease, j.acquire(t, j.client.Mutex("late")))
+		keyExpires := time.Now().Add(pawl.DefaultTTL)
+
+		j.store.Fail(errors.New("down"))
+		j.release()
+		j.store.Heal()
+		_, printed, _ := strings.Cut(strings.TrimSpace(j.said.String()), "; it expires in about ")
+		got, err := time.ParseDuration(printed)
+		if want := time.Until(keyExpires); err != nil || (got-want).Abs() >= time.Second {
+			t.Errorf("got %q, want about %v", &j.said, want)
+		}
+		time.Sleep(time.Minute) // for the client's workers
+	})
+}

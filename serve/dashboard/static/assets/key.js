@@ -34,7 +34,7 @@ function why(page, now) {
 	const queue = waiting > 1 ? `${waiting} clients are waiting` : "1 client is waiting";
 	if (!holders.length) {
 		return waiting ? ["Nobody holds this key at the moment.", `${queue}. The first one is being notified. If it has died, the next one gets its turn when that request expires.`]
-			: ["Nobody holds this key, and nobody is waiting for it.", page.last_token > 0 && `Its last token was ${page.last_token}.`];
+			: ["Nobody holds this key, and nobody is in its queue.", page.last_token > 0 && `Its last token was ${page.last_token}.`];
 	}
 	// Of several holders, one that is in trouble tells more.
 	const holder = holders.find(c => c.foreign || late(c, left(c, page, now))) || holders.find(c => !c.done) || holders[0];
@@ -52,7 +52,7 @@ function why(page, now) {
 	} else {
 		said.push((many ? "Their leases are valid, which does not prove that they are still running." : "Its lease is valid, which does not prove that it is still running.") + (waiting ? " If the work should be done by now, check on the holder, or ask for release." : ""));
 	}
-	if (!waiting) said.push("Nobody is waiting for it.");
+	if (!waiting) said.push("Nobody is in its queue.");
 	else if (!first) said.push(queue + ".");
 	else if (holders[0].shared && !first.shared) said.push(`${queue}. ${nameOf(first)} is first and needs exclusive access, so it waits until no holders remain. Later requests can't overtake it.`);
 	else said.push(`${queue}. ${waiting > 1 ? "The first one" : "It"} has waited for ${span(age(first, page, now))}.`);
@@ -140,7 +140,7 @@ function Dialog({ name: key, holder, page, say, close }) {
 			</dl>
 			<p>${holder.done ? "This job has ended. If you release its key, it can run a second time immediately."
 				: deaf(holder) ? "The next client gets the key immediately. This holder is never notified, so make sure that it has stopped."
-				: force ? "The next client in the queue gets the key immediately. This holder may keep working until its next renewal. Until then, only a fencing token stops its writes."
+				: force ? "The next client in the queue gets the key immediately. This holder may keep working, and then only a fencing token stops its writes."
 				: "The holder is notified at its next renewal, and decides when to release."}</p>
 			<label for="reason">Reason (shown to the holder)</label>
 			<input id="reason" required maxlength="120" autocomplete="off" value=${why} onInput=${event => setWhy(event.target.value)}/>
