@@ -2,8 +2,10 @@ package opening
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"sync"
+	"sync/atomic"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/workers"
@@ -11,7 +13,7 @@ import (
 
 // Lazy returns a backend that calls connect with each request, until that succeeds.
 func Lazy(traits driver.Traits, connect func() (driver.Backend, error)) driver.Backend {
-	return &lazy{traits: traits, connect: connect}
+	return &lazy{traits: traits, connect: connect, turn: make(chan struct{}, 1)}
 }
 
 // A lazy backend connects with its first request. It is for client libraries that connect
@@ -20,14 +22,26 @@ type lazy struct {
 	traits  driver.Traits
 	connect func() (driver.Backend, error)
 
-	mu      sync.Mutex
-	backend driver.Backend // guarded by mu: nil until connect has succeeded
-	closed  bool           // guarded by mu
+	// A connect can take seconds. Other requests wait for turn instead of mu, so that they can give up
+	// at their deadline. Otherwise they would pile up during an outage, and each need a withdrawal.
+	turn    chan struct{}                  // full while a request connects; taken before mu
+	backend atomic.Pointer[driver.Backend] // nil until connect has succeeded; written with mu held
+
+	mu     sync.Mutex
+	closed bool // guarded by mu
 }
 
 // get connects once more after a timeout, if the request has time left. The server or this machine
 // may only have stood still for a moment, and a caller that does not wait has no other attempt.
 func (l *lazy) get(ctx context.Context) (driver.Backend, error) {
+	if b := l.backend.Load(); b != nil {
+		return *b, nil
+	}
+	if err := l.awaitTurn(ctx); err != nil {
+		return nil, err
+	}
+	defer func() { <-l.turn }()
+
 	b, err := l.once()
 	if workers.TimedOutEarly(ctx, err) {
 		return l.once()
@@ -35,18 +49,33 @@ func (l *lazy) get(ctx context.Context) (driver.Backend, error) {
 	return b, err
 }
 
+// awaitTurn waits until no other request is connecting. It returns a refusal if ctx ends first.
+func (l *lazy) awaitTurn(ctx context.Context) error {
+	select {
+	case l.turn <- struct{}{}:
+		return nil // even if ctx is done, so that the caller learns why the connect fails
+	default:
+	}
+	select {
+	case l.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("%w: no connection yet: %w", driver.ErrRefused, context.Cause(ctx))
+	}
+}
+
 func (l *lazy) once() (driver.Backend, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.backend != nil {
-		return l.backend, nil
+	if b := l.backend.Load(); b != nil {
+		return *b, nil
 	}
 	if l.closed {
 		return nil, driver.ErrClosed
 	}
 	b, err := l.connect()
 	if err == nil {
-		l.backend = b
+		l.backend.Store(&b)
 	}
 	return b, err
 }
@@ -122,8 +151,8 @@ func (l *lazy) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
-	if l.backend == nil {
-		return nil
+	if b := l.backend.Load(); b != nil {
+		return (*b).Close()
 	}
-	return l.backend.Close()
+	return nil
 }

@@ -7,9 +7,11 @@ import (
 	"os"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/opening"
+	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -38,4 +40,35 @@ func TestALazyBackendConnectsOnceMoreAfterATimeout(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", name, err, test.want)
 		}
 	}
+}
+
+func TestARequestBehindASlowConnectIsRefusedAtItsDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		connects := 0
+		b := opening.Lazy(driver.Traits{}, func() (driver.Backend, error) {
+			connects++
+			time.Sleep(time.Minute)
+			return memory.New(nil), nil
+		})
+		defer b.Close()
+		patient := make(chan error)
+		for range 2 {
+			go func() {
+				_, err := b.Inspect(t.Context(), "k", 1)
+				patient <- err
+			}()
+		}
+		synctest.Wait()
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		began := time.Now()
+		_, err := b.Acquire(ctx, driver.Claim{Key: "k"})
+		if took := time.Since(began); !errors.Is(err, driver.ErrRefused) || took != time.Second {
+			t.Errorf("got %v after %v, want ErrRefused after 1s", err, took)
+		}
+		if err := errors.Join(<-patient, <-patient); err != nil || connects != 1 {
+			t.Errorf("patient requests: got %v and %d connects, want success and 1", err, connects)
+		}
+	})
 }
