@@ -33,6 +33,7 @@ type sessionDialer struct {
 	watching     func() bool
 	timeout      atomic.Int32                  // the negotiated session timeout, in milliseconds
 	failure      atomic.Pointer[error]         // the error of the last failed dial
+	unreachable  atomic.Bool                   // the latest dial has failed
 	hangUp       atomic.Pointer[string]        // the last server that hung up instead of responding to a connect request; reset when dialing that server fails, or any server responds
 	silences     atomic.Int32                  // how many connections have timed out since the last connect response
 	current      atomic.Pointer[monitoredConn] // the latest connection on which a session was established
@@ -65,8 +66,10 @@ func (l *sessionDialer) dial(network, address string, timeout time.Duration) (ne
 			l.hangUp.Store(nil)
 		}
 		l.rejections.note(address, err)
+		l.unreachable.Store(true)
 		return nil, err
 	}
+	l.unreachable.Store(false)
 	l.last = c
 	w := &monitoredConn{Conn: c, dialer: l, address: address}
 	if l.watching() {

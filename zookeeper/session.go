@@ -60,6 +60,31 @@ func (b *backend) ready(ctx context.Context) error {
 	}
 }
 
+// awaitServer waits while no server can be dialed. It returns a refusal if ctx ends first, or if the zk
+// library has tried every server.
+//
+// That library keeps an unsent request for a second or more, whatever its deadline, and the caller would
+// then have to withdraw a claim that was never sent. A harmless read therefore waits in its place.
+func (b *backend) awaitServer(ctx context.Context) error {
+	if !b.dialer.unreachable.Load() {
+		return nil
+	}
+	read := make(chan error, 1)
+	go func() {
+		_, _, err := b.conn.Exists(b.o.Root)
+		read <- err
+	}()
+	select {
+	case err := <-read:
+		if errors.Is(err, zk.ErrNoServer) {
+			return b.explain(err)
+		}
+		return nil // if the read has failed otherwise, the caller's own request finds out why
+	case <-ctx.Done():
+		return b.explain(zk.ErrNoServer)
+	}
+}
+
 // checkSession returns an error if the negotiated session timeout is too short for any claim.
 func (b *backend) checkSession() error {
 	if agreed := b.dialer.sessionTimeout(); agreed > 0 && agreed < 2*b.o.TickTime {
