@@ -88,13 +88,13 @@ func (r *rig) failRequests(err error) {
 	r.intercept(func(context.Context, any, any, func() error) error { return err })
 }
 
-// conflictThenOutage lets the next write arrive twice, so that it reports a conflict. All later
-// requests find etcd unreachable.
+// conflictThenOutage lets the next write arrive twice, so that it reports a conflict. The request
+// after it finds etcd unreachable.
 func (r *rig) conflictThenOutage() {
 	var down atomic.Bool
 	r.intercept(func(_ context.Context, req, _ any, send func() error) error {
 		switch {
-		case down.Load():
+		case down.Swap(false):
 			return errUnreachable
 		case !writes(req):
 			return send()
