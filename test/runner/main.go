@@ -13,7 +13,8 @@
 // lists the tests that skipped because the machine lacks a tool or a permission.
 //
 // Package testserver has the other limits of the budget. For each processor, it allows:
-//   - two parallel tests in a package whose TestMain calls testserver.Run, and else one;
+//   - two parallel tests in a package whose TestMain calls testserver.Run, and else one, but fewer
+//     if the limit of open files is low;
 //   - one etcd, ZooKeeper or NATS server that starts, or one database that is set up;
 //   - one test that needs a Processor.
 //

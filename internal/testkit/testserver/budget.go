@@ -18,6 +18,9 @@ import (
 // Most tests wait most of the time. Work that computes takes a slot first.
 const testsPerProcessor = 2
 
+// filesPerTest is how many open files a parallel test may need, mostly for connections to its servers.
+const filesPerTest = 256
+
 // processors is read once, because package synctest lowers GOMAXPROCS for some tests.
 var processors = runtime.GOMAXPROCS(0)
 
@@ -30,7 +33,7 @@ func Run(m *testing.M) int {
 	given := false
 	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
 	if !given {
-		if err := flag.Set("test.parallel", strconv.Itoa(testsPerProcessor*processors)); err != nil {
+		if err := flag.Set("test.parallel", strconv.Itoa(parallelTests(processors, openFileLimit()))); err != nil {
 			panic(err)
 		}
 	}
@@ -39,6 +42,11 @@ func Run(m *testing.M) int {
 	code := m.Run()
 	shared.close(code != 0)
 	return code
+}
+
+// parallelTests returns how many tests of a package may run at once.
+func parallelTests(processors, openFiles int) int {
+	return max(1, min(testsPerProcessor*processors, openFiles/filesPerTest))
 }
 
 // A pool has one slot for each processor. All test processes of a clone share it.

@@ -1,0 +1,7 @@
+//go:build !unix
+
+package testserver
+
+import "math"
+
+func openFileLimit() int { return math.MaxInt32 }
