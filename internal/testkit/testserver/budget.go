@@ -49,6 +49,14 @@ func parallelTests(processors, openFiles int) int {
 	return max(1, min(testsPerProcessor*processors, openFiles/filesPerTest))
 }
 
+// RequireOpenFiles skips a test that needs more than filesPerTest open files, unless the process may open n.
+func RequireOpenFiles(t testing.TB, n int) {
+	t.Helper()
+	if limit := openFileLimit(); limit < n {
+		Miss(t, "open-files", fmt.Sprintf("the limit is %d: raise it with ulimit -n %d", limit, n))
+	}
+}
+
 // A pool has one slot for each processor. All test processes of a clone share it.
 type pool string
 
