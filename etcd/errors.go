@@ -41,12 +41,20 @@ func wrap(err error) error {
 	case is(rpctypes.ErrTooManyRequests, rpctypes.ErrNotCapable, rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthOldRevision,
 		rpctypes.ErrLeaseNotFound, rpctypes.ErrLeaseTTLTooLarge, rpctypes.ErrCorrupt):
 		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
-	case status.Code(err) == codes.DeadlineExceeded && !is(context.DeadlineExceeded): // the server saw the deadline first
+	case serverSawDeadline(err) && !is(context.DeadlineExceeded):
 		return fmt.Errorf("%w: %w", context.DeadlineExceeded, err)
 	case connectionClosed(err):
 		return retry.Mark(err, retry.ErrDisconnected)
 	}
 	return err
+}
+
+// serverSawDeadline reports whether the server noticed the request's deadline before the client did.
+// A member without a majority may send only the text of that error.
+func serverSawDeadline(err error) bool {
+	s := status.Convert(err)
+	onlyText := s.Code() == codes.Unknown && s.Message() == context.DeadlineExceeded.Error()
+	return onlyText || s.Code() == codes.DeadlineExceeded
 }
 
 // connectionClosed reports whether the connection ended during a request. gRPC keeps only the text

@@ -11,7 +11,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
@@ -131,6 +133,22 @@ func TestAnAcquireThatWroteNothingIsRefused(t *testing.T) {
 			r.wantRefusal(c)
 			r.wantRefusal(c)
 		},
+	})
+}
+
+// The CLI takes a refusal that is no timeout for a sign of life, and then waits without a limit.
+func TestADeadlineThatTheServerSeesFirstIsATimeout(t *testing.T) {
+	timesOut := func(code codes.Code) func(r, _ *rig) {
+		return func(r, _ *rig) {
+			r.failRequests(status.Error(code, "context deadline exceeded"))
+			if _, err := r.Acquire(r.t.Context(), r.try("k")); !errors.Is(err, context.DeadlineExceeded) {
+				r.t.Errorf("got %v, want context.DeadlineExceeded", err)
+			}
+		}
+	}
+	cases(t, map[string]func(r, o *rig){
+		"with its code":      timesOut(codes.DeadlineExceeded),
+		"with only its text": timesOut(codes.Unknown),
 	})
 }
 
