@@ -81,7 +81,7 @@ func (l *sessionDialer) dial(network, address string, timeout time.Duration) (ne
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.silenceTimer = time.AfterFunc(longest, w.countSilence)
+	w.silenceTimer = time.AfterFunc(maxDuration, w.countSilence)
 	return w, nil
 }
 

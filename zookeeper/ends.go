@@ -10,30 +10,30 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// An own is the local state of a claim, holding or waiting, whose ephemeral node belongs to this
+// An ownNode is the local state of a claim, holding or waiting, whose ephemeral node belongs to this
 // session. The claim expires one TTL after the last response that renewed it.
-type own struct {
+type ownNode struct {
 	path    string
 	data    data        // the node's content as last written
 	version int32       // the node's ZooKeeper version
 	stat    *zk.Stat    // the Stat of that version; nil if it has to be read
 	reading *sync.Mutex // held while reading stat, so that concurrent readers share one request
 	written time.Time   // when the response to the last write arrived
-	ends    time.Time
+	expires time.Time
 	timer   *time.Timer
-	over    bool // the node is being deleted
+	expired bool // the claim's timer has fired, and the node is being deleted
 }
 
-// longest caps durations, so that adding one to a time can't overflow.
-const longest = 100 * 365 * 24 * time.Hour
+// maxDuration caps durations, so that adding one to a time can't overflow.
+const maxDuration = 100 * 365 * 24 * time.Hour
 
-// keep records that the node at path now contains d, and restarts the claim's local expiry timer.
+// restartExpiry records that the node at path now contains d, and restarts the claim's local expiry timer.
 // The argument "before" is the claim's local state prior to the write, or nil for a new node. The
 // argument st is the node's Stat after the write, or nil if nothing was written.
 //
-// If the node is being deleted, or was deleted since the last renewal, keep returns false, and the
+// If the node is being deleted, or was deleted since the last renewal, it returns false, and the
 // caller must not report the write as a success.
-func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
+func (b *backend) restartExpiry(path string, before *ownNode, d data, st *zk.Stat) bool {
 	now := time.Now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -42,12 +42,12 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 		if before != nil || b.ending {
 			return false
 		}
-		o = &own{path: path, reading: new(sync.Mutex)}
-		o.timer = time.AfterFunc(longest, func() { b.end(o) })
+		o = &ownNode{path: path, reading: new(sync.Mutex)}
+		o.timer = time.AfterFunc(maxDuration, func() { b.expireIfDue(o) })
 		b.own[path] = o
 		b.charge(d.ID, 1, len(path)+4)
 	}
-	if o.over {
+	if o.expired {
 		return false
 	}
 	if st != nil && st.Version < o.version {
@@ -73,8 +73,8 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 			b.offset = time.UnixMilli(st.Mtime).Sub(now)
 		}
 	}
-	ttl := min(d.TTL, longest)
-	o.ends = now.Add(ttl)
+	ttl := min(d.TTL, maxDuration)
+	o.expires = now.Add(ttl)
 	o.timer.Reset(ttl)
 	return true
 }
@@ -83,31 +83,31 @@ func (b *backend) keep(path string, before *own, d data, st *zk.Stat) bool {
 // it, so that the waiter does not expire between two of its requests to ZooKeeper. It returns false if
 // the waiter has already expired.
 func (b *backend) touchWaiter(path string) bool {
-	o := b.kept(path)
-	return o == nil && !b.over(path) || o != nil && b.keep(path, o, o.data, nil)
+	o := b.liveNode(path)
+	return o == nil && !b.beingDeleted(path) || o != nil && b.restartExpiry(path, o, o.data, nil)
 }
 
 // beforeWrite returns the local state of the claim at path, or nil if there is none. Call it before
-// writing to the claim's node, and pass the result to [backend.keep] after the write.
+// writing to the claim's node, and pass the result to [backend.restartExpiry] after the write.
 //
-// Unlike [backend.kept], it also returns a claim that has expired, because of this race:
+// Unlike [backend.liveNode], it also returns a claim that has expired, because of this race:
 //  1. The write succeeds, although the claim's local timer has already fired.
 //  2. The expiry deletes the node, and its local state.
-//  3. keep finds no local state. If it were passed nil, it would take the claim for a new one, and
-//     report the write as a success.
-func (b *backend) beforeWrite(path string) *own {
+//  3. restartExpiry finds no local state. If it were passed nil, it would take the claim for a new
+//     one, and report the write as a success.
+func (b *backend) beforeWrite(path string) *ownNode {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.own[path]
 }
 
-// kept returns a copy of the local state of the claim at path. It returns nil if this session has
+// liveNode returns a copy of the local state of the claim at path. It returns nil if this session has
 // no claim there, or is deleting it.
-func (b *backend) kept(path string) *own {
+func (b *backend) liveNode(path string) *ownNode {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	o := b.own[path]
-	if o == nil || o.over {
+	if o == nil || o.expired {
 		return nil
 	}
 	known := *o
@@ -121,7 +121,7 @@ func (b *backend) fillFromCache(e *entry) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	o := b.own[e.path]
-	if o == nil || o.over || o.stat == nil {
+	if o == nil || o.expired || o.stat == nil {
 		return false
 	}
 	e.data, e.stat, e.read = o.data, *o.stat, time.Now()
@@ -164,24 +164,24 @@ func (b *backend) invalidate(path string) {
 	}
 }
 
-// over reports whether the node at path is being deleted.
-func (b *backend) over(path string) bool {
+// beingDeleted reports whether the node at path is being deleted.
+func (b *backend) beingDeleted(path string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	o := b.own[path]
-	return o != nil && o.over
+	return o != nil && o.expired
 }
 
-// end runs when o's timer fires. It expires the claim and deletes its node, unless it was renewed.
-func (b *backend) end(o *own) {
+// expireIfDue runs when o's timer fires. It expires the claim and deletes its node, unless it was renewed.
+func (b *backend) expireIfDue(o *ownNode) {
 	b.mu.Lock()
-	left := time.Until(o.ends)
+	left := time.Until(o.expires)
 	switch {
-	case b.own[o.path] != o || o.over:
+	case b.own[o.path] != o || o.expired:
 	case left > 0: // the claim was renewed just as the timer fired
 		o.timer.Reset(left)
 	default:
-		o.over = true
+		o.expired = true
 		switch {
 		case o.data.Kept:
 			b.recordEnd(o.data.ID, released)
@@ -195,14 +195,14 @@ func (b *backend) end(o *own) {
 	b.mu.Unlock()
 }
 
-// recover handles a failed request to create the node of the claim id. If err leaves the outcome
-// unknown, recover searches for the node in the background and starts its expiry timer. The client
+// recoverCreate handles a failed request to create the node of the claim id. If err leaves the outcome
+// unknown, it searches for the node in the background and starts its expiry timer. The client
 // may never retry, so without that timer the node could stay for as long as this process lives. The
 // callback free runs once the outcome is known.
 //
 // The argument "relied" is how long a holder may still depend on the node. The search continues for
 // that long even if the backend is closed.
-func (b *backend) recover(key, id string, err error, relied time.Duration, free func()) {
+func (b *backend) recoverCreate(key, id string, err error, relied time.Duration, free func()) {
 	if raced(err) || b.hadNoEffect(err) {
 		free()
 		return
@@ -234,7 +234,7 @@ func (b *backend) adopt(key, id string) bool {
 		b.mu.Lock()
 		known := b.own[e.path] != nil
 		b.mu.Unlock()
-		if known || e.ID != id || e.stat.EphemeralOwner != b.conn.SessionID() || !b.keep(e.path, nil, e.data, &e.stat) {
+		if known || e.ID != id || e.stat.EphemeralOwner != b.conn.SessionID() || !b.restartExpiry(e.path, nil, e.data, &e.stat) {
 			continue
 		}
 		if there, _, err := b.conn.Exists(e.path); err == nil && !there {

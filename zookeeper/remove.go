@@ -16,7 +16,7 @@ import (
 
 // Only this file deletes the nodes of claims. Each deletion is conditional on the version of the
 // node that the deleting code has seen, and every grant and renewal changes that version. A
-// deletion therefore can't undo a later grant or renewal. Only removeOver deletes unconditionally.
+// deletion therefore can't undo a later grant or renewal. Only removeExpired deletes unconditionally.
 
 // Release implements driver.Backend.
 func (b *backend) Release(ctx context.Context, c driver.Claim) error {
@@ -26,7 +26,7 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	}
 	// Usually the node's version is cached, so it can be deleted without a read. If the claim may
 	// have a duplicate node, b.release below searches for it.
-	if o := b.kept(c.Grant.Ref); o != nil && c.Keep <= 0 && o.data.ID == c.ID && o.data.Token != 0 && o.data.Token == c.Grant.Token && !o.data.Kept {
+	if o := b.liveNode(c.Grant.Ref); o != nil && c.Keep <= 0 && o.data.ID == c.ID && o.data.Token != 0 && o.data.Token == c.Grant.Token && !o.data.Kept {
 		switch err := b.conn.Delete(o.path, o.version); {
 		case err == nil:
 			b.forget(o.path)
@@ -60,7 +60,7 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 // has exactly one node, and this session has it cached.
 func (b *backend) leaveQueue(c driver.Claim) error {
 	t, _ := b.setPosition(c.ID, "", "")
-	o := b.kept(t.own)
+	o := b.liveNode(t.own)
 	if o == nil || t.nodes != 1 || o.data.Token != 0 || c.Grant.Token != 0 {
 		return errAgain
 	}
@@ -81,17 +81,17 @@ func (b *backend) release(c driver.Claim) error {
 		if c.Grant.Token == 0 || b.endReason(c.ID) == released {
 			return nil
 		}
-		return b.lostTo(c)
+		return b.explainLoss(c)
 	}
 	e := l.entries[i]
 	switch outdated := c.Grant.Token != 0 && e.Token != c.Grant.Token; {
 	case outdated && b.endReason(c.ID) != released:
-		return b.lostTo(c) // c.Grant has ended, and the node belongs to a later Acquire with the same ID
+		return b.explainLoss(c) // c.Grant has ended, and the node belongs to a later Acquire with the same ID
 	case outdated && e.Token != 0, e.Kept:
 		return nil
 	case e.Token == 0 || c.Keep <= 0:
-		if b.over(e.path) && e.Token != 0 {
-			return b.lostTo(c)
+		if b.beingDeleted(e.path) && e.Token != 0 {
+			return b.explainLoss(c)
 		}
 		if err := b.conn.Delete(e.path, e.stat.Version); err != nil {
 			return err
@@ -104,13 +104,13 @@ func (b *backend) release(c driver.Claim) error {
 		return errAgain
 	}
 	d := e.data
-	d.Kept, d.TTL = true, min(c.Keep, longest)
+	d.Kept, d.TTL = true, min(c.Keep, maxDuration)
 	_, err = b.prolong(l, e, d)
 	return err
 }
 
-// lostTo reads all claims on the key, and returns an error that says why c no longer holds it.
-func (b *backend) lostTo(c driver.Claim) error {
+// explainLoss reads all claims on the key, and returns an error that says why c no longer holds it.
+func (b *backend) explainLoss(c driver.Claim) error {
 	l, err := b.readLine(c.Key, true)
 	if err != nil {
 		return err
@@ -136,9 +136,9 @@ func (a *attempt) removeEarlyNode() error {
 	return err
 }
 
-// removeRepeats deletes the duplicate nodes that exist if e's Create was executed more than once,
+// removeDuplicates deletes the duplicate nodes that exist if e's Create was executed more than once,
 // because they would block the claims behind them. It reports whether there were any.
-func (b *backend) removeRepeats(l *line, e *entry) (some bool, err error) {
+func (b *backend) removeDuplicates(l *line, e *entry) (some bool, err error) {
 	stem := e.name[:strings.LastIndex(e.name, "-lock-")+1]
 	names := slices.Clip(l.unread)
 	for _, other := range l.entries {
@@ -165,7 +165,7 @@ func (b *backend) removeRepeats(l *line, e *entry) (some bool, err error) {
 func (b *backend) reap(l *line, entries []*entry) (bool, error) {
 	some := false
 	for _, e := range entries {
-		if at, ok := b.due(l.key, e); !ok || time.Now().Before(at) {
+		if at, ok := b.reapableAt(l.key, e); !ok || time.Now().Before(at) {
 			continue
 		}
 		if err := b.conn.Delete(e.path, e.stat.Version); err != nil && !raced(err) {
@@ -176,14 +176,14 @@ func (b *backend) reap(l *line, entries []*entry) (bool, error) {
 	return some, nil
 }
 
-// due returns when this process may delete e, a claim of another session. That is once it has seen
-// the node unchanged for a whole TTL, plus 2% for clock drift. due returns false if this version of
+// reapableAt returns when this process may delete e, a claim of another session. That is once it has seen
+// the node unchanged for a whole TTL, plus 2% for clock drift. It returns false if this version of
 // the node has no [firstSeen]. That is always so for this session's own claims, and for other
 // programs' locks.
 //
 // This is safe because the holder counts its TTL from before it sent the write, while we count
 // from after that write was applied. The deletion is conditional on the same version.
-func (b *backend) due(key string, e *entry) (time.Time, bool) {
+func (b *backend) reapableAt(key string, e *entry) (time.Time, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s, ok := b.seen[key][e.path]
@@ -199,7 +199,7 @@ func (b *backend) due(key string, e *entry) (time.Time, bool) {
 // its session, which deletes the node.
 func (b *backend) expire(path string) {
 	began := time.Now()
-	for b.removeOver(path) != nil {
+	for b.removeExpired(path) != nil {
 		tried := time.Since(began)
 		select {
 		case <-b.stop:
@@ -213,10 +213,10 @@ func (b *backend) expire(path string) {
 	}
 }
 
-// removeOver deletes the node of a claim that this process has marked as expired. It needs no
-// version check. A concurrent write to the node may succeed, but [backend.keep] sees the mark and
+// removeExpired deletes the node of a claim that this process has marked as expired. It needs no
+// version check. A concurrent write to the node may succeed, but [backend.restartExpiry] sees the mark and
 // returns false, so that write is never reported as a grant or a renewal.
-func (b *backend) removeOver(path string) error { return b.remove(path, -1) }
+func (b *backend) removeExpired(path string) error { return b.remove(path, -1) }
 
 // removeWaiter deletes the node of a claim that leaves the queue, unless it was granted since it was read.
 func (b *backend) removeWaiter(e *entry) error { return b.remove(e.path, e.stat.Version) }

@@ -15,7 +15,7 @@ import (
 // not shorten the grants on a new connection, because its connect request is a heartbeat that the
 // leader has certainly seen.
 func (b *backend) tick() time.Duration {
-	theirs := time.Duration(b.theirTick.Load())
+	theirs := time.Duration(b.serverTick.Load())
 	if theirs == 0 {
 		theirs = b.dialer.sessionTimeout() / 2
 	}
@@ -52,6 +52,6 @@ func (b *backend) learnTick(address string) error {
 		}
 		tick = shortest / 2 // by default, minSessionTimeout is two ticks
 	}
-	b.theirTick.Store(int64(tick))
+	b.serverTick.Store(int64(tick))
 	return nil
 }

@@ -27,7 +27,7 @@ func TestTheServersTickOverridesAShorterConfiguredOne(t *testing.T) {
 			polltest.Until(t, "the tick is known", func() bool { return r.tick() == tick })
 			time.Sleep(time.Until(connected.Add(tick - time.Second))) // the leader knows of a younger connection at once
 			r.cycle(r.claim("k", 1))
-			if got, most := r.bounded(driver.Grant{TTL: time.Hour}, time.Now().Add(time.Second)).TTL, r.dialer.sessionTimeout()-tick; got > most {
+			if got, most := r.limitToSession(driver.Grant{TTL: time.Hour}, time.Now().Add(time.Second)).TTL, r.dialer.sessionTimeout()-tick; got > most {
 				t.Errorf("got a TTL of %v, want %v at most", got, most)
 			}
 		})

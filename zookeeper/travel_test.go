@@ -15,9 +15,9 @@ import (
 func (r *rig) ringTimer(c driver.Claim) {
 	r.mu.Lock()
 	o := r.own[c.Grant.Ref]
-	o.ends = time.Now()
+	o.expires = time.Now()
 	r.mu.Unlock()
-	r.end(o)
+	r.expireIfDue(o)
 }
 
 // The holder is a third process. Its requests go through r and other, as through two pawl serve.
@@ -84,7 +84,7 @@ func TestAClaimMovesSafelyBetweenProcesses(t *testing.T) {
 		"a copy that has read before the grant leaves its token": func(t *testing.T, r, other *rig, key string) {
 			c := r.claim(key, 1)
 			first := r.take(c)
-			r.keep(first.Grant.Ref, r.kept(first.Grant.Ref), asked(c), nil) // the second half of asks
+			r.restartExpiry(first.Grant.Ref, r.liveNode(first.Grant.Ref), waiterData(c), nil) // the second half of asks
 			if again := r.take(c); again.Grant.Token != first.Grant.Token {
 				t.Errorf("got the token %d, want %d again", again.Grant.Token, first.Grant.Token)
 			}

@@ -18,9 +18,9 @@ type waiterGroup struct {
 	size    int    // guarded by backend.mu
 	listing atomic.Pointer[listing]
 
-	// asking is read-locked from a Create until its name is in the listing, and write-locked while the
+	// listingMu is read-locked from a Create until its name is in the listing, and write-locked while the
 	// children are listed. The listing therefore misses no node that the group has created.
-	asking sync.RWMutex
+	listingMu sync.RWMutex
 }
 
 // waiterGroup returns the group that waits for the key at dir, or nil if it has fewer than
@@ -39,8 +39,8 @@ func (b *backend) waiterGroup(dir string) *waiterGroup {
 func (b *backend) create(dir, stem string, d data) (string, error) {
 	c := b.waiterGroup(dir)
 	if c != nil {
-		c.asking.RLock()
-		defer c.asking.RUnlock()
+		c.listingMu.RLock()
+		defer c.listingMu.RUnlock()
 	}
 	made, err := b.conn.Create(dir+"/"+stem, encode(d), zk.FlagEphemeral|zk.FlagSequence, b.acl())
 	if c != nil && err == nil {
@@ -61,8 +61,8 @@ func (b *backend) list(l *line) ([]string, *front, error) {
 	if c != nil {
 		f := c.front(l)
 		if f == nil {
-			c.asking.Lock()
-			defer c.asking.Unlock()
+			c.listingMu.Lock()
+			defer c.listingMu.Unlock()
 			f = c.front(l) // another claim may have updated the listing while we waited for the mutex
 		}
 		if l.shared = f != nil; l.shared {
