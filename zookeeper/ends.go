@@ -27,9 +27,9 @@ type ownNode struct {
 // maxDuration caps durations, so that adding one to a time can't overflow.
 const maxDuration = 100 * 365 * 24 * time.Hour
 
-// restartExpiry records that the node at path now contains d, and restarts the claim's local expiry timer.
-// The argument "before" is the claim's local state prior to the write, or nil for a new node. The
-// argument st is the node's Stat after the write, or nil if nothing was written.
+// restartExpiry records that the node at path now contains d, and restarts the claim's local expiry
+// timer. The argument "before" is the claim's local state prior to the write, or nil for a new node.
+// The argument st is the node's Stat after the write, or nil if nothing was written.
 //
 // If the node is being deleted, or was deleted since the last renewal, it returns false, and the
 // caller must not report the write as a success.
@@ -37,9 +37,12 @@ func (b *backend) restartExpiry(path string, before *ownNode, d data, st *zk.Sta
 	now := time.Now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	o := b.own[path]
 	if o == nil {
-		if before != nil || b.ending {
+		switch {
+		case before != nil, // the node was deleted during the write
+			b.ending: // the session is being closed, which deletes the node
 			return false
 		}
 		o = &ownNode{path: path, reading: new(sync.Mutex)}
@@ -50,6 +53,7 @@ func (b *backend) restartExpiry(path string, before *ownNode, d data, st *zk.Sta
 	if o.expired {
 		return false
 	}
+
 	if st != nil && st.Version < o.version {
 		// This response is out of date. A newer write has already restarted the timer, and may have
 		// shortened the TTL or downgraded the claim, so don't overwrite its state.
@@ -60,19 +64,23 @@ func (b *backend) restartExpiry(path string, before *ownNode, d data, st *zk.Sta
 		// request may have been granted since the caller read it.
 		d = o.data
 	}
+
 	o.data = d
 	if d.Token != 0 {
 		b.states.endWait(d.ID)
 	}
 	if st != nil {
-		o.version, o.written, o.stat = st.Version, now, nil
-		if st.Czxid != 0 {
+		o.version = st.Version
+		o.written = now
+		o.stat = nil
+		if st.Czxid != 0 { // a create returns no Stat, so its caller passes an incomplete one
 			o.stat = st
 		}
 		if st.Mtime != 0 {
 			b.offset = time.UnixMilli(st.Mtime).Sub(now)
 		}
 	}
+
 	ttl := min(d.TTL, maxDuration)
 	o.expires = now.Add(ttl)
 	o.timer.Reset(ttl)
@@ -84,7 +92,10 @@ func (b *backend) restartExpiry(path string, before *ownNode, d data, st *zk.Sta
 // the waiter has already expired.
 func (b *backend) touchWaiter(path string) bool {
 	o := b.liveNode(path)
-	return o == nil && !b.beingDeleted(path) || o != nil && b.restartExpiry(path, o, o.data, nil)
+	if o == nil {
+		return !b.beingDeleted(path) // a node without local state has no timer to restart
+	}
+	return b.restartExpiry(path, o, o.data, nil)
 }
 
 // beforeWrite returns the local state of the claim at path, or nil if there is none. Call it before
@@ -101,8 +112,8 @@ func (b *backend) beforeWrite(path string) *ownNode {
 	return b.own[path]
 }
 
-// liveNode returns a copy of the local state of the claim at path. It returns nil if this session has
-// no claim there, or is deleting it.
+// liveNode returns a copy of the local state of the claim at path. It returns nil if this session
+// has no claim there, or is deleting it.
 func (b *backend) liveNode(path string) *ownNode {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -137,6 +148,7 @@ func (b *backend) readOnce(e *entry) error {
 	if o == nil {
 		return b.readEntry(e)
 	}
+
 	o.reading.Lock()
 	defer o.reading.Unlock()
 	if b.fillFromCache(e) {
@@ -145,9 +157,11 @@ func (b *backend) readOnce(e *entry) error {
 	if err := b.readEntry(e); err != nil {
 		return err
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if o.version == e.stat.Version && o.data == e.data {
+	unchanged := o.version == e.stat.Version && o.data == e.data
+	if unchanged {
 		stat := e.stat
 		o.stat = &stat
 	}
@@ -172,27 +186,37 @@ func (b *backend) beingDeleted(path string) bool {
 	return o != nil && o.expired
 }
 
-// expireIfDue runs when o's timer fires. It expires the claim and deletes its node, unless it was renewed.
+// expireIfDue runs when o's timer fires. It expires the claim and deletes its node, unless it was
+// renewed.
 func (b *backend) expireIfDue(o *ownNode) {
+	if b.markExpired(o) {
+		b.expire(o.path)
+	}
+}
+
+// markExpired marks o as expired if its TTL has passed, and reports whether this call did so.
+func (b *backend) markExpired(o *ownNode) bool {
 	b.mu.Lock()
+	defer b.mu.Unlock()
+
 	left := time.Until(o.expires)
 	switch {
-	case b.own[o.path] != o || o.expired:
+	case b.own[o.path] != o, // the node is already gone
+		o.expired: // or is already being deleted
+		return false
 	case left > 0: // the claim was renewed just as the timer fired
 		o.timer.Reset(left)
-	default:
-		o.expired = true
-		switch {
-		case o.data.Kept:
-			b.recordEnd(o.data.ID, released)
-		case o.data.Token != 0:
-			b.recordEnd(o.data.ID, driver.Expired)
-		}
-		b.mu.Unlock()
-		b.expire(o.path)
-		return
+		return false
 	}
-	b.mu.Unlock()
+
+	o.expired = true
+	switch {
+	case o.data.Kept:
+		b.recordEnd(o.data.ID, released)
+	case o.data.Token != 0:
+		b.recordEnd(o.data.ID, driver.Expired)
+	}
+	return true
 }
 
 // recoverCreate handles a failed request to create the node of the claim id. If err leaves the outcome
@@ -207,14 +231,19 @@ func (b *backend) recoverCreate(key, id string, err error, relied time.Duration,
 		free()
 		return
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed && relied == 0 {
 		return // closing the session deletes the node, if it exists
 	}
+
 	began := time.Now()
 	b.running.Go(func() {
-		for !b.adopt(key, id) && (!b.stopped() || time.Since(began) < relied) {
+		for !b.adopt(key, id) {
+			if b.stopped() && time.Since(began) >= relied {
+				break
+			}
 			time.Sleep(100 * time.Millisecond)
 		}
 		free()
@@ -230,14 +259,22 @@ func (b *backend) adopt(key, id string) bool {
 	if err != nil {
 		return false
 	}
+
 	for _, e := range l.entries {
 		b.mu.Lock()
 		known := b.own[e.path] != nil
 		b.mu.Unlock()
-		if known || e.ID != id || e.stat.EphemeralOwner != b.conn.SessionID() || !b.restartExpiry(e.path, nil, e.data, &e.stat) {
+		switch {
+		case known, // it already has a timer
+			e.ID != id, // it does not contain this claim
+			e.stat.EphemeralOwner != b.conn.SessionID(): // it is another session's
 			continue
 		}
-		if there, _, err := b.conn.Exists(e.path); err == nil && !there {
+
+		if !b.restartExpiry(e.path, nil, e.data, &e.stat) {
+			continue
+		}
+		if exists, _, err := b.conn.Exists(e.path); err == nil && !exists {
 			b.forget(e.path) // it was released meanwhile
 		}
 	}
@@ -253,12 +290,14 @@ func (b *backend) forget(path string) {
 		b.charge(o.data.ID, -1, len(path)+4)
 		b.states.endWait(o.data.ID)
 	}
+
 	at := strings.LastIndexByte(path, '/')
 	// Remove the node from the cached list of the key's nodes, which this session's waiters share.
 	// Skip that after Close, when the node may still exist because expire gave up on deleting it.
 	if c := b.states.groups[path[:at]]; c != nil && !b.closed {
 		c.listing.Load().drop(path[at+1:])
 	}
+
 	last := b.done()
 	b.mu.Unlock()
 	if last {
@@ -280,32 +319,36 @@ func (b *backend) replaceFirstSeen(l *line) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	l.now = time.Now().Add(b.offset)
+
 	before := b.seen[l.key]
-	now := make(map[string]firstSeen)
+	current := make(map[string]firstSeen)
 	for _, e := range l.entries {
 		if e.foreign || b.own[e.path] != nil {
 			continue
 		}
 		s, ok := before[e.path]
-		if !ok || s.version != e.stat.Version {
+		if !ok || s.version != e.stat.Version { // the claim is new or was renewed, so its TTL starts again
 			s = firstSeen{e.stat.Version, e.read}
 		}
-		now[e.path] = s
+		current[e.path] = s
 	}
-	for _, name := range l.unread {
+
+	for _, name := range l.unread { // these nodes still exist, so keep their times
 		if len(before) == 0 {
 			break
 		}
 		path := l.dir + "/" + name
 		if s, ok := before[path]; ok {
-			now[path] = s
+			current[path] = s
 		}
 	}
-	if len(now) == 0 {
+
+	if len(current) == 0 {
 		delete(b.seen, l.key)
 		return
 	}
-	b.seen[l.key] = now
+	b.seen[l.key] = current
+
 	for key := range b.seen { // limit memory use by dropping the firstSeen entries of arbitrary other keys
 		if len(b.seen) <= maxSeen {
 			break

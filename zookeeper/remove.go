@@ -24,9 +24,10 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	if err := b.ready(ctx); err != nil {
 		return err
 	}
+
 	// Usually the node's version is cached, so it can be deleted without a read. If the claim may
 	// have a duplicate node, b.release below searches for it.
-	if o := b.liveNode(c.Grant.Ref); o != nil && c.Keep <= 0 && o.data.ID == c.ID && o.data.Token != 0 && o.data.Token == c.Grant.Token && !o.data.Kept {
+	if o := b.liveNode(c.Grant.Ref); deletableFromCache(o, c) {
 		switch err := b.conn.Delete(o.path, o.version); {
 		case err == nil:
 			b.forget(o.path)
@@ -38,12 +39,15 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 			return b.explain(err)
 		}
 	}
+
 	if err := b.leaveQueue(c); !raced(err) {
 		return b.explain(err)
 	}
+
 	for range maxTries {
 		switch err := b.release(c); {
 		case raced(err):
+			continue
 		case b.endReason(c.ID) == released:
 			// The claim's node has been deleted, so any error comes from the later search for a
 			// duplicate node. Report it as an unknown outcome, because a refusal would tell the
@@ -56,14 +60,34 @@ func (b *backend) Release(ctx context.Context, c driver.Claim) error {
 	return fmt.Errorf("%d attempts to release %.40q conflicted with other writers", maxTries, c.Key)
 }
 
+// deletableFromCache reports whether releasing c may delete the node with the cached state o, without
+// reading it.
+func deletableFromCache(o *ownNode, c driver.Claim) bool {
+	switch {
+	case o == nil, // the node is not this session's, or is being deleted
+		c.Keep > 0,                    // the node must stay, to keep the key locked
+		o.data.ID != c.ID,             // the node is another claim's
+		o.data.Token == 0,             // it only waits
+		o.data.Token != c.Grant.Token, // its ID has a different grant now
+		o.data.Kept:                   // it was already released, and keeps the key locked
+		return false
+	}
+	return true
+}
+
 // leaveQueue withdraws a waiter without reading the queue. It returns errAgain unless the waiter
 // has exactly one node, and this session has it cached.
 func (b *backend) leaveQueue(c driver.Claim) error {
-	t, _ := b.setPosition(c.ID, "", "")
-	o := b.liveNode(t.own)
-	if o == nil || t.nodes != 1 || o.data.Token != 0 || c.Grant.Token != 0 {
+	state, _ := b.setPosition(c.ID, "", "")
+	o := b.liveNode(state.own)
+	switch {
+	case o == nil, // the claim does not wait in this session
+		state.nodes != 1,   // it may have a duplicate node
+		o.data.Token != 0,  // it was granted meanwhile
+		c.Grant.Token != 0: // the caller releases a grant
 		return errAgain
 	}
+
 	err := b.conn.Delete(o.path, o.version)
 	if err == nil {
 		b.forget(o.path)
@@ -71,42 +95,52 @@ func (b *backend) leaveQueue(c driver.Claim) error {
 	return err
 }
 
+// release reads the nodes of c, and deletes the first, or marks it as kept if c.Keep asks for that.
+// After a deletion it returns errAgain.
 func (b *backend) release(c driver.Claim) error {
 	l, err := b.readOwnNodes(c.Key, c.ID)
 	if err != nil {
 		return err
 	}
+
 	i := l.find(c.ID)
 	if i < 0 {
-		if c.Grant.Token == 0 || b.endReason(c.ID) == released {
+		switch {
+		case c.Grant.Token == 0, // the caller has no grant that it could have lost
+			b.endReason(c.ID) == released: // this client has deleted the node
 			return nil
 		}
 		return b.explainLoss(c)
 	}
+
 	e := l.entries[i]
-	switch outdated := c.Grant.Token != 0 && e.Token != c.Grant.Token; {
+	isHolder := e.Token != 0
+	outdated := c.Grant.Token != 0 && e.Token != c.Grant.Token
+	switch {
 	case outdated && b.endReason(c.ID) != released:
 		return b.explainLoss(c) // c.Grant has ended, and the node belongs to a later Acquire with the same ID
-	case outdated && e.Token != 0, e.Kept:
-		return nil
-	case e.Token == 0 || c.Keep <= 0:
-		if b.beingDeleted(e.path) && e.Token != 0 {
-			return b.explainLoss(c)
-		}
-		if err := b.conn.Delete(e.path, e.stat.Version); err != nil {
-			return err
-		}
-		b.forget(e.path)
-		if e.Token != 0 {
-			b.recordEnd(c.ID, released)
-		}
-		// Search again, because the claim has a second node if its Create was executed twice.
-		return errAgain
+	case outdated && isHolder:
+		return nil // c.Grant was already released, and the later grant must stay
+	case e.Kept:
+		return nil // it was already released, and keeps the key locked
+	case isHolder && c.Keep > 0:
+		d := e.data
+		d.Kept = true
+		d.TTL = min(c.Keep, maxDuration)
+		_, err = b.prolong(l, e, d)
+		return err
+	case b.beingDeleted(e.path) && isHolder:
+		return b.explainLoss(c) // it expired before the release
 	}
-	d := e.data
-	d.Kept, d.TTL = true, min(c.Keep, maxDuration)
-	_, err = b.prolong(l, e, d)
-	return err
+
+	if err := b.conn.Delete(e.path, e.stat.Version); err != nil {
+		return err
+	}
+	b.forget(e.path)
+	if isHolder {
+		b.recordEnd(c.ID, released)
+	}
+	return errAgain // search again, because the claim has a second node if its Create was executed twice
 }
 
 // explainLoss reads all claims on the key, and returns an error that says why c no longer holds it.
@@ -144,16 +178,19 @@ func (b *backend) removeDuplicates(l *line, e *entry) (some bool, err error) {
 	for _, other := range l.entries {
 		names = append(names, other.name)
 	}
+
 	for _, name := range names {
-		if stem == "" || name == e.name || !strings.HasPrefix(name, stem) {
+		isDuplicate := stem != "" && name != e.name && strings.HasPrefix(name, stem)
+		if !isDuplicate {
 			continue
 		}
+
 		switch err := b.remove(l.dir+"/"+name, 0); {
 		case err == nil:
 			some = true
-		case !raced(err):
-			// Ignore a version conflict. It means that somebody has written to that node, so it is
-			// in use, and will expire by its TTL.
+		case raced(err):
+			// Somebody has written to that node, so it is in use, and will expire by its TTL.
+		default:
 			return some, err
 		}
 	}
@@ -165,9 +202,12 @@ func (b *backend) removeDuplicates(l *line, e *entry) (some bool, err error) {
 func (b *backend) reap(l *line, entries []*entry) (bool, error) {
 	some := false
 	for _, e := range entries {
-		if at, ok := b.reapableAt(l.key, e); !ok || time.Now().Before(at) {
+		at, ok := b.reapableAt(l.key, e)
+		expired := ok && !time.Now().Before(at)
+		if !expired {
 			continue
 		}
+
 		if err := b.conn.Delete(e.path, e.stat.Version); err != nil && !raced(err) {
 			return some, err
 		}
@@ -214,8 +254,8 @@ func (b *backend) expire(path string) {
 }
 
 // removeExpired deletes the node of a claim that this process has marked as expired. It needs no
-// version check. A concurrent write to the node may succeed, but [backend.restartExpiry] sees the mark and
-// returns false, so that write is never reported as a grant or a renewal.
+// version check. A concurrent write to the node may succeed, but [backend.restartExpiry] sees the
+// mark and returns false, so that write is never reported as a grant or a renewal.
 func (b *backend) removeExpired(path string) error { return b.remove(path, -1) }
 
 // removeWaiter deletes the node of a claim that leaves the queue, unless it was granted since it was read.
@@ -239,8 +279,11 @@ func deletion(e *entry) any { return &zk.DeleteRequest{Path: e.path, Version: e.
 func (b *backend) closeIfIdle() {
 	b.mu.Lock()
 	idle := b.done()
-	b.ending = b.ending || idle
+	if idle {
+		b.ending = true
+	}
 	b.mu.Unlock()
+
 	if idle {
 		b.conn.Close()
 		b.running.Wait()
