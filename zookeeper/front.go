@@ -18,10 +18,14 @@ func (b *backend) readFront(l *line, f *front) (whole bool, err error) {
 	if l.fullRead {
 		size = math.MaxInt
 	}
-	for from, near := uint64(0), f.near; ; size, near = 2*size, nil {
-		var first []string
-		first, from, l.skipped = f.between(from, f.end, size)
-		read, err := b.readNodes(l, slices.Concat(first, near))
+
+	// Read from the head of the queue, in pages that double in size.
+	var from uint64
+	near := f.near
+	for {
+		var page []string
+		page, from, l.skipped = f.between(from, f.end, size)
+		read, err := b.readNodes(l, slices.Concat(page, near))
 		if err != nil {
 			return false, err
 		}
@@ -30,9 +34,15 @@ func (b *backend) readFront(l *line, f *front) (whole bool, err error) {
 				f.drop(e.name)
 			}
 		}
-		if l.skipped == 0 || slices.ContainsFunc(read[:len(first)], func(e *entry) bool { return !e.vanished() && e.Token == 0 }) {
-			return f.near == nil || l.find(l.requester.ID) >= 0, nil
+
+		isWaiter := func(e *entry) bool { return !e.vanished() && e.Token == 0 }
+		if l.skipped == 0 || slices.ContainsFunc(read[:len(page)], isWaiter) {
+			hadNoNode := f.near == nil
+			return hadNoNode || l.find(l.requester.ID) >= 0, nil
 		}
+
+		size *= 2
+		near = nil // they were read with the first page
 	}
 }
 

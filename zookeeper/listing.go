@@ -47,6 +47,7 @@ func newListing(names []string, st *zk.Stat) *listing {
 	if !ok {
 		return nil
 	}
+
 	s := &listing{
 		czxid: st.Czxid, created: created(st), names: list[:0],
 		numbers: make(map[string]uint64, len(list)), repeats: make(map[string]bool), early: make(map[uint64]string),
@@ -80,7 +81,13 @@ func created(st *zk.Stat) uint32 { return (uint32(st.Cversion) + uint32(st.NumCh
 func (s *listing) complete(st *zk.Stat) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.czxid == st.Czxid && created(st) <= s.created && s.created < lastNumber
+	switch {
+	case s.czxid != st.Czxid, // the container node was recreated
+		created(st) > s.created, // a child was created that s lacks
+		s.created >= lastNumber: // the counter may have stopped
+		return false
+	}
+	return true
 }
 
 // surplus returns how many names in s belong to nodes that were already deleted when the container
@@ -110,9 +117,10 @@ func (s *listing) front(id string) *front {
 	if !ok {
 		return &front{listing: s, end: math.MaxUint64}
 	}
+
 	i, _ := s.index(number)
 	near := s.names[max(i-1, 0) : i+1]
-	return &front{s, namesOf(near), near[0].number, s.repeats[prefix]}
+	return &front{listing: s, near: namesOf(near), end: near[0].number, repeated: s.repeats[prefix]}
 }
 
 // between returns up to size names whose sequence numbers are in the range [from, to). next is where
@@ -156,11 +164,14 @@ func (s *listing) drop(name string) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if i, found := s.index(number); found && s.names[i].name == name { // compare the name too: a moved claim has a new name with the same number
-		copy(s.names[1:], s.names[:i]) // delete name i by shifting those ahead, which are usually fewer than those behind
-		s.names = s.names[1:]
-		delete(s.numbers, prefixOf(name))
+	i, found := s.index(number)
+	if !found || s.names[i].name != name { // compare the name too: a moved claim has a new name with the same number
+		return
 	}
+
+	copy(s.names[1:], s.names[:i]) // delete name i by shifting those ahead, which are usually fewer than those behind
+	s.names = s.names[1:]
+	delete(s.numbers, prefixOf(name))
 }
 
 // index returns where number is, or would be. It is called with mu held.
@@ -180,6 +191,7 @@ func inOrder(names []string) ([]numbered, bool) {
 		}
 		list[i] = numbered{n, name}
 	}
+
 	slices.SortFunc(list, func(x, y numbered) int { return cmp.Compare(x.number, y.number) })
 	for i := 1; i < len(list); i++ {
 		if list[i].number == list[i-1].number {

@@ -57,6 +57,7 @@ func (b *backend) list(l *line) ([]string, *front, error) {
 		names, _, err := b.conn.Children(l.dir)
 		return names, nil, err
 	}
+
 	c := b.waiterGroup(l.dir)
 	if c != nil {
 		f := c.front(l)
@@ -65,10 +66,12 @@ func (b *backend) list(l *line) ([]string, *front, error) {
 			defer c.listingMu.Unlock()
 			f = c.front(l) // another claim may have updated the listing while we waited for the mutex
 		}
-		if l.shared = f != nil; l.shared {
+		l.shared = f != nil
+		if l.shared {
 			return nil, f, nil
 		}
 	}
+
 	names, st, err := b.conn.Children(l.dir)
 	if err != nil {
 		return nil, nil, err
@@ -77,6 +80,7 @@ func (b *backend) list(l *line) ([]string, *front, error) {
 	if s == nil {
 		return names, nil, nil
 	}
+
 	f := s.front(l.requester.ID) // before s is shared, and other goroutines can remove names from it
 	if c != nil {
 		c.listing.Store(s)
@@ -94,10 +98,12 @@ func (c *waiterGroup) front(l *line) *front {
 	case s.surplus(&l.stat) > int(l.stat.NumChildren)/16: // each name of a deleted node may cost a request
 		return nil
 	}
-	// The listing is not enough in two cases. A claim that has no node in it may have moved since the
-	// container node was read, and a claim with two nodes needs all names to find its duplicate.
-	if f := s.front(l.requester.ID); f.near != nil && !f.repeated {
-		return f
+
+	f := s.front(l.requester.ID)
+	switch {
+	case f.near == nil, // the claim has no node in the listing, but may have moved since the container node was read
+		f.repeated: // the claim needs all names to find its duplicate node
+		return nil
 	}
-	return nil
+	return f
 }
