@@ -54,6 +54,7 @@ func (l *sessionDialer) dial(network, address string, timeout time.Duration) (ne
 	if l.last != nil {
 		l.last.Close() // the zk library does not close it if the session has expired
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	c, err := l.open(ctx, network, address, l.connectTimeout(2*firstConnectTimeout, handshake))
@@ -70,6 +71,7 @@ func (l *sessionDialer) dial(network, address string, timeout time.Duration) (ne
 		return nil, err
 	}
 	l.unreachable.Store(false)
+
 	l.last = c
 	w := &monitoredConn{Conn: c, dialer: l, address: address}
 	if l.watching() {
@@ -79,6 +81,7 @@ func (l *sessionDialer) dial(network, address string, timeout time.Duration) (ne
 	if l.sessionTimeout() > 0 { // this resumes a session, which may hold locks
 		w.connectLimit = min(2*time.Second<<min(l.silences.Load(), 10), l.silenceLimit())
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.silenceTimer = time.AfterFunc(maxDuration, w.countSilence)
@@ -107,6 +110,7 @@ func (l *sessionDialer) secure(c net.Conn, address string, limit time.Duration) 
 		}
 		config.ServerName = name
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	s := tls.Client(c, config)
@@ -156,6 +160,7 @@ func (w *monitoredConn) Write(p []byte) (int, error) {
 		w.order.sent(p)
 	}
 	w.mu.Unlock()
+
 	var reads func()
 	if connected {
 		w.rewatch.sent(p)
@@ -176,9 +181,13 @@ func (w *monitoredConn) Read(p []byte) (int, error) {
 	if err != nil {
 		w.dialer.rejections.note(w.address, err)
 	}
-	if !w.connected && (errors.Is(err, io.EOF) || neterr.Reset(err)) {
-		w.dialer.hangUp.Store(&w.address)
+	if !w.connected {
+		hungUp := errors.Is(err, io.EOF) || neterr.Reset(err)
+		if hungUp {
+			w.dialer.hangUp.Store(&w.address)
+		}
 	}
+
 	w.parsePackets(p[:n])
 	w.mu.Lock()
 	if n > 0 {
@@ -212,16 +221,22 @@ const answerHeadSize = 16
 func (w *monitoredConn) parsePackets(p []byte) {
 	for len(p) > 0 {
 		if n := min(len(p), answerHeadSize-len(w.head)); n > 0 {
-			w.head, p = append(w.head, p[:n]...), p[n:]
+			w.head = append(w.head, p[:n]...)
+			p = p[n:]
 			if len(w.head) == answerHeadSize {
 				w.rest = int(binary.BigEndian.Uint32(w.head)) + 4 - answerHeadSize
 				w.handlePacket()
 			}
 			continue
 		}
+
+		// Skip the packet's body.
 		n := min(len(p), w.rest)
-		if p, w.rest = p[n:], w.rest-n; w.rest <= 0 {
-			w.head, w.connected = w.head[:0], true
+		p = p[n:]
+		w.rest -= n
+		if w.rest <= 0 {
+			w.head = w.head[:0]
+			w.connected = true
 		}
 	}
 }
@@ -231,9 +246,11 @@ func (w *monitoredConn) parsePackets(p []byte) {
 // response, which proves that the server has received the oldest request in flight.
 func (w *monitoredConn) handlePacket() {
 	now := time.Now()
-	if w.connected && int32(binary.BigEndian.Uint32(w.head[4:])) == -1 {
+	isWatchEvent := w.connected && int32(binary.BigEndian.Uint32(w.head[4:])) == -1
+	if isWatchEvent {
 		return
 	}
+
 	w.mu.Lock()
 	if w.connected && !w.order.answered(w.head) {
 		w.dialer.pipeline.disorders.Add(1)
@@ -245,18 +262,23 @@ func (w *monitoredConn) handlePacket() {
 	sent := w.sendTimes[0]
 	w.sendTimes = w.sendTimes[1:]
 	w.mu.Unlock()
+
 	if w.connected {
 		w.dialer.heartbeats.answered(sent, now)
 		return
 	}
+
+	// This is the connect response.
 	w.dialer.silences.Store(0)
 	w.dialer.hangUp.Store(nil)
 	w.dialer.rejections.forget()
-	if ms := int32(binary.BigEndian.Uint32(w.head[8:])); ms > 0 { // 0: the session has expired
-		w.dialer.timeout.Store(ms)
-		w.dialer.heartbeats.connected(sent)
-		w.dialer.current.Store(w)
-	} else {
+	timeout := int32(binary.BigEndian.Uint32(w.head[8:]))
+	if timeout <= 0 { // the session has expired
 		w.dialer.expiries.Add(1)
+		return
 	}
+
+	w.dialer.timeout.Store(timeout)
+	w.dialer.heartbeats.connected(sent)
+	w.dialer.current.Store(w)
 }

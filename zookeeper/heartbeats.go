@@ -60,8 +60,9 @@ func (s *heartbeats) lastSeenByLeader(sent time.Time, tick time.Duration) time.T
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := len(s.list) - 1; i >= 0; i-- {
-		if g := s.list[i]; g.viaLeader || sent.Sub(g.answered) >= tick {
-			return g.sent
+		beat := s.list[i]
+		if beat.viaLeader || sent.Sub(beat.answered) >= tick {
+			return beat.sent
 		}
 	}
 	return time.Time{}

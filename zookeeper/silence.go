@@ -101,7 +101,9 @@ func (w *monitoredConn) silentTooLong() bool {
 		ctx, u.stopProbe = context.WithCancel(context.Background())
 		go w.probe(ctx)
 	}
-	return u.reached > 0 && u.length >= u.reached+headStart || u.length >= max(w.dialer.session/6, minSilenceLimit)
+
+	newConnectionWorks := u.reached > 0 && u.length >= u.reached+headStart
+	return newConnectionWorks || u.length >= max(w.dialer.session/6, minSilenceLimit)
 }
 
 // probe notes when the address of w answers on a new connection. A server answers a command of four

@@ -27,7 +27,11 @@ func (b *backend) tick() time.Duration {
 func (b *backend) learnTicks() {
 	var asked *monitoredConn
 	for b.sleep(heartbeatRetention / 10) {
-		if w := b.dialer.current.Load(); w != asked && b.learnTick(w.address) == nil {
+		w := b.dialer.current.Load()
+		if w == asked {
+			continue
+		}
+		if err := b.learnTick(w.address); err == nil {
 			asked = w
 		}
 	}
@@ -43,6 +47,7 @@ func (b *backend) learnTick(address string) error {
 		case <-ctx.Done():
 		}
 	}()
+
 	server := zkprobe.Server(func(ctx context.Context) (net.Conn, error) { return b.dialer.open(ctx, "tcp", address, handshake) })
 	tick := server.Tick(ctx)
 	if tick == 0 {
@@ -52,6 +57,7 @@ func (b *backend) learnTick(address string) error {
 		}
 		tick = shortest / 2 // by default, minSessionTimeout is two ticks
 	}
+
 	b.serverTick.Store(int64(tick))
 	return nil
 }
