@@ -14,7 +14,7 @@ import (
 )
 
 func TestConformance(t *testing.T) {
-	// Not parallel, because work on the longest keys would starve the tests with a brief TTL.
+	// Not parallel, because work on the longest keys would starve the tests with a short TTL.
 	shared := zookeeper.SharedServer(t)
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
@@ -49,8 +49,9 @@ func TestConformance(t *testing.T) {
 // long is the TTL of a claim whose end is not the subject.
 const long = 5 * time.Minute
 
-// brief is the TTL of a claim whose end a test waits for. A third of it outlasts a pause of the machine.
-const brief = 12 * time.Second
+// shortTTL is the TTL of a claim whose end a test waits for. A third of it outlasts a pause of the
+// machine.
+const shortTTL = 12 * time.Second
 
 // connect returns a backend whose session is longer than any test has patience for.
 func connect(t testing.TB, addrs ...string) driver.Backend {

@@ -181,7 +181,7 @@ func survives(t *testing.T, servers ensemble) {
 func TestAPartitionedHolderIsToldFirst(t *testing.T) {
 	t.Parallel()
 	servers := ensemble{{Addr: zookeeper.SharedServer(t)}}
-	const ttl = brief
+	const ttl = shortTTL
 	for _, session := range []time.Duration{ttl*5/4 + time.Second, long} { // either may end the claim
 		t.Run(session.String(), func(t *testing.T) {
 			t.Parallel()

@@ -180,7 +180,7 @@ func TestClaimsOfADeadProcessExpireWithTheirTTL(t *testing.T) {
 	addr := zookeeper.SharedServer(t)
 	proxy := testserver.StartProxy(t, addr)
 	dead, alive := newUser(t, proxy.Addr), newUser(t, addr)
-	const ttl = brief
+	const ttl = shortTTL
 	held := dead.take(dead.mutex("k", ttl))
 	dead.refuse(dead.mutex("k", ttl)) // and one in the queue, between the holder and the living
 	waits := alive.mutex("k", ttl)
@@ -217,7 +217,7 @@ func TestAWaiterDoesNotExpireAHolderThatRenews(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
 	a, b := newUser(t, addr), newUser(t, addr)
-	const ttl = brief
+	const ttl = shortTTL
 	held := a.take(a.mutex("k", ttl))
 	waits := b.mutex("k", long)
 	h := b.refuse(waits)
@@ -247,7 +247,7 @@ func TestClaimsMoveToTheSessionThatRenewsThem(t *testing.T) {
 	raw := rawClient(t, addr)
 	proxy := testserver.StartProxy(t, addr)
 	a, b := newUser(t, proxy.Addr), newUser(t, addr)
-	const ttl = brief
+	const ttl = shortTTL
 	first := a.take(a.mutex("k", ttl))
 	second, third := a.mutex("k", long), b.mutex("k", long)
 	a.refuse(second)

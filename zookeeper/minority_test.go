@@ -18,7 +18,7 @@ import (
 // clients learn of an outage, and not that the lock is held. That is true even if the
 // last server would serve reads. When one server is back, everything works again.
 func minority(t *testing.T, servers ensemble) {
-	const ttl = brief
+	const ttl = shortTTL
 	holder, other := servers.station(t, ttl, 40*time.Second, nil), servers.station(t, ttl, 40*time.Second, nil)
 	lease, err := holder.client.Mutex("minority").Acquire(t.Context())
 	if err != nil {
