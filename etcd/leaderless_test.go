@@ -14,7 +14,7 @@ import (
 func TestAClusterRequestFirstRequiresALeaderExceptInAnElection(t *testing.T) {
 	r := newRig(t)
 	grant := func() error {
-		_, _, err := r.grant(t.Context(), clientv3.NoLease, 60)
+		_, _, err := r.createLease(t.Context(), clientv3.NoLease, 60)
 		return err
 	}
 	write := func() error {

@@ -35,7 +35,7 @@ type revocation struct {
 func (r *revocation) run(ctx context.Context) error {
 	for {
 		unsure := len(r.unconfirmed) > 0
-		switch err := r.once(ctx); {
+		switch err := r.step(ctx); {
 		case errors.Is(err, errChanged):
 		case unsure || r.sent:
 			return afterChange(err)
@@ -45,7 +45,7 @@ func (r *revocation) run(ctx context.Context) error {
 	}
 }
 
-func (r *revocation) once(ctx context.Context) error {
+func (r *revocation) step(ctx context.Context) error {
 	b, key, n := r.backend, r.key, r.notice
 	l, err := b.read(ctx, key, n.ID)
 	if err != nil {
@@ -74,7 +74,7 @@ func (r *revocation) once(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	lease, _, err := b.grant(ctx, clientv3.NoLease, seconds(max(driver.Linger, own.lasts())))
+	lease, _, err := b.createLease(ctx, clientv3.NoLease, seconds(max(driver.Linger, own.maxLifetime())))
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (r *revocation) once(ctx context.Context) error {
 	switch {
 	case was == unknown:
 		r.unconfirmed = append(r.unconfirmed, lease)
-	case was == notMade:
+	case was == notApplied:
 		b.endNotice(ctx, lease)
 	case n.Force:
 		b.endDeleted(ctx, own.lease)

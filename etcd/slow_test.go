@@ -47,7 +47,7 @@ func TestAResponseSlowerThanTheHedgeDelayIsAccepted(t *testing.T) {
 func TestARenewalNeverMovesToAnOlderLease(t *testing.T) {
 	r := newRig(t)
 	c := r.take(r.claim("k"))
-	early, ttl, granted := r.grant(t.Context(), 0, seconds(c.TTL))
+	early, ttl, granted := r.createLease(t.Context(), 0, seconds(c.TTL))
 	_, renewed := r.other().Renew(t.Context(), c)
 	l, err := r.read(t.Context(), c.Key, c.ID)
 	if err := errors.Join(granted, renewed, err); err != nil {
