@@ -25,11 +25,11 @@ func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 // A revocation is one call of Revoke.
 type revocation struct {
 	*backend
-	key         string
-	notice      notice
-	unconfirmed []clientv3.LeaseID // the leases of this call's notices whose writes had an unknown outcome
-	sent        bool               // this call has sent the deletion of another program's holder, which leaves no notice
-	create      int64              // the revision that created that holder
+	key           string
+	notice        notice
+	unconfirmed   []clientv3.LeaseID // the leases of this call's notices whose writes had an unknown outcome
+	sentDeletion  bool               // this call has sent the deletion of another program's holder, which leaves no notice
+	foreignCreate int64              // the revision that created that holder
 }
 
 func (r *revocation) run(ctx context.Context) error {
@@ -37,7 +37,8 @@ func (r *revocation) run(ctx context.Context) error {
 		unsure := len(r.unconfirmed) > 0
 		switch err := r.step(ctx); {
 		case errors.Is(err, errChanged):
-		case unsure || r.sent:
+			continue
+		case unsure || r.sentDeletion: // a write may have been applied, so the error must not be a refusal
 			return afterChange(err)
 		default:
 			return err
@@ -45,29 +46,39 @@ func (r *revocation) run(ctx context.Context) error {
 	}
 }
 
+// step reads the queue, and revokes the claim if it holds. It returns errChanged if the queue must be
+// read again.
 func (r *revocation) step(ctx context.Context) error {
-	b, key, n := r.backend, r.key, r.notice
-	l, err := b.read(ctx, key, n.ID)
+	l, err := r.read(ctx, r.key, r.notice.ID)
 	if err != nil {
 		return err
 	}
-	own := l.find(n.ID)
+
+	own := l.find(r.notice.ID)
 	switch {
 	case own == nil && slices.Contains(r.unconfirmed, l.noticeLease):
 		return nil // our earlier write succeeded: only this call attaches a notice to that lease
-	case own == nil && r.sent:
-		return nil
-	case r.sent && own.create != r.create:
+	case own == nil && r.sentDeletion:
+		return nil // the other program's holder is gone, which leaves no notice
+	case r.sentDeletion && own.create != r.foreignCreate:
 		return nil // our target is gone, and this is a newer lock: a concurrency.Session uses one ID for all its locks
 	case own == nil || !own.Held:
-		return l.lost(n.ID, driver.Expired)
-	case own.foreign && !n.Force:
+		return l.lost(r.notice.ID, driver.Expired)
+	case own.foreign && !r.notice.Force:
 		return fmt.Errorf("%w: the holder is another program, which can't be asked to release the lock; only a forced release works", driver.ErrUnsupported)
 	case own.foreign:
-		r.sent, r.create = true, own.create
-		_, err := b.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpDelete(own.key)) // delete only the key: the other program may have more keys on that lease
+		r.sentDeletion = true
+		r.foreignCreate = own.create
+		_, err := r.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpDelete(own.key)) // delete only the key: the other program may have more keys on that lease
 		return err
 	}
+	return r.writeNotice(ctx, own)
+}
+
+// writeNotice stores the notice for the holder own, if own is unchanged. For a forced release, the
+// same transaction deletes own's key.
+func (r *revocation) writeNotice(ctx context.Context, own *entry) error {
+	b, key, n := r.backend, r.key, r.notice
 	old, err := ask(ctx, b, func(ctx context.Context, c connection) (*clientv3.GetResponse, error) {
 		return c.Get(ctx, b.names.notices(key), clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortDescend))
 	})
@@ -82,12 +93,14 @@ func (r *revocation) step(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	mine := b.names.notice(key, n.ID)
 	then := []clientv3.Op{clientv3.OpPut(mine, string(value), clientv3.WithLease(lease))}
 	if n.Force {
 		then = append(then, clientv3.OpDelete(own.key))
 	}
 	_, was, err := b.attach(ctx, mine, lease, []clientv3.Cmp{unmodified(own)}, then...)
+
 	switch {
 	case was == unknown:
 		r.unconfirmed = append(r.unconfirmed, lease)
@@ -99,9 +112,12 @@ func (r *revocation) step(ctx context.Context) error {
 	if err != nil {
 		return b.checkRefusal(ctx, err, mine, func(kvs []*mvccpb.KeyValue) bool { return len(kvs) > 0 && kvs[0].Lease == int64(lease) })
 	}
-	kept := 1
+
+	// Revoke the leases of the notice that ours has replaced, and of those beyond the limit.
+	count := 1 // ours
 	for _, kv := range old.Kvs {
-		if kept++; string(kv.Key) == mine || kept > driver.MaxNotices {
+		count++
+		if string(kv.Key) == mine || count > driver.MaxNotices {
 			b.endNotice(ctx, clientv3.LeaseID(kv.Lease)) // this deletes the old notice too, unless the write above has replaced it
 		}
 	}
