@@ -36,18 +36,22 @@ func (r *lastRead) readUpTo(ctx context.Context, b *backend, lock string, h *hin
 		return nil, errChanged // don't wait for another goroutine's read, which may hang
 	}
 	defer r.mu.Unlock()
+
 	own := new(entry)
 	own.key, own.create = h.place()
 	changed := r.changed(h, own)
 	var err error
-	if own.create > r.revision || len(changed) > maxOps+len(r.entries)/16 {
+	switch {
+	case own.create > r.revision, // the claim joined after the last read of the whole queue
+		len(changed) > maxOps+len(r.entries)/16: // one scan is cheaper than so many reads
 		err = r.readAll(ctx, b, lock)
-	} else {
+	default:
 		err = r.readKeys(ctx, b, lock, changed)
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	i, found := r.index(own)
 	if !found || r.entries[i].Held {
 		return nil, errChanged
@@ -73,9 +77,11 @@ func (r *lastRead) readAll(ctx context.Context, b *backend, lock string) error {
 	if err != nil {
 		return err
 	}
+
 	l := &line{lock: lock}
 	l.setEntries(b.names, resp.Responses[0].GetResponseRange().Kvs)
-	r.revision, r.latest, r.entries = resp.Header.Revision, resp.Header.Revision, l.entries
+	r.revision, r.latest = resp.Header.Revision, resp.Header.Revision
+	r.entries = l.entries
 	return nil
 }
 
@@ -89,11 +95,14 @@ func (r *lastRead) readKeys(ctx context.Context, b *backend, lock string, entrie
 		if err != nil {
 			return err
 		}
+
 		r.latest = resp.Header.Revision
 		for n, e := range part {
 			now := &line{lock: lock}
 			now.setEntries(b.names, resp.Responses[n].GetResponseRange().Kvs)
-			if i, _ := r.index(&e); len(now.entries) == 1 && now.entries[0].create == e.create {
+			i, _ := r.index(&e)
+			keptItsPlace := len(now.entries) == 1 && now.entries[0].create == e.create
+			if keptItsPlace {
 				r.entries[i] = now.entries[0]
 			} else { // the claim has left, or has rejoined at the end of the queue
 				copy(r.entries[1:], r.entries[:i]) // delete entry i by shifting those ahead, which are usually fewer than those behind
