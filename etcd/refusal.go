@@ -35,7 +35,7 @@ func (b *backend) checkRefusal(ctx context.Context, err error, key string, shows
 	if !busy(err) {
 		return err
 	}
-	if kvs, failed := b.get(ctx, key); failed == nil && shows(kvs) || failed != nil {
+	if kvs, failed := b.get(ctx, key); failed != nil || shows(kvs) {
 		return retry.Unknown(err)
 	}
 	return err
