@@ -36,7 +36,7 @@ func TestTheFastPathIsUsedOnlyWithoutContention(t *testing.T) {
 	}
 	sums := redis.ScriptSums()
 	b := newBackend(t, &fakeNode{
-		brief: func(sha string, _ []any) (any, error) {
+		fastPath: func(sha string, _ []any) (any, error) {
 			if sha == sums["take.lua"] {
 				return answer("take", nil, now)
 			}
@@ -87,7 +87,7 @@ func TestOnlyAPlainMutexTakesTheFastPath(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBackend(t, &fakeNode{
-				brief: func(sha string, _ []any) (any, error) {
+				fastPath: func(sha string, _ []any) (any, error) {
 					if name == "a Keep" && sha == redis.ScriptSums()["take.lua"] {
 						return int64(1), nil
 					}
@@ -117,7 +117,7 @@ func TestOnlyAPlainMutexTakesTheFastPath(t *testing.T) {
 func TestAMalformedResponseOnTheFastPathIsAnError(t *testing.T) {
 	for _, answer := range []any{nil, "OK", int64(-1), []any{int64(1)}} {
 		b := newBackend(t, &fakeNode{
-			brief: func(string, []any) (any, error) { return answer, nil },
+			fastPath: func(string, []any) (any, error) { return answer, nil },
 			evalSHA: func(context.Context, string, []string, []any) (any, error) {
 				return []any{int64(1), int64(1), int64(7), int64(1)}, nil
 			},

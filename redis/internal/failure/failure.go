@@ -215,7 +215,8 @@ func RejectsFlags(err error) bool {
 		return false
 	}
 	says := func(text string) bool { return strings.Contains(err.Error(), text) }
-	return says("ompiling script") && says("'#'") || slices.ContainsFunc([]string{
+	syntaxError := says("ompiling script") && says("'#'")
+	return syntaxError || slices.ContainsFunc([]string{
 		"symbol near '#'", "allow-oom is not supported", "allow-stale is not supported", "Invalid flag: ",
 	}, says)
 }
