@@ -73,7 +73,9 @@ func (b *backend) write(ctx context.Context, key string, c *keyGroup, first *req
 		backlog.Sort(&l.Line, batch, func(r *request) string { return r.acquires })
 		for _, r := range batch {
 			r.err = r.op(l, edit, now)
-			granted = granted || acquires && r.err == nil
+			if acquires && r.err == nil {
+				granted = true
+			}
 		}
 		l.backlogs = edit.Notes
 		for _, id := range edit.Shown {

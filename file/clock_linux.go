@@ -60,7 +60,10 @@ func timeOffset() (time.Duration, error) {
 func parseTimeOffset(text string) (time.Duration, error) {
 	for line := range strings.Lines(text) {
 		f := strings.Fields(line)
-		if len(f) != 3 || f[0] != "boottime" && f[0] != "7" {
+		if len(f) != 3 {
+			continue
+		}
+		if f[0] != "boottime" && f[0] != "7" { // the clock's name, or its number
 			continue
 		}
 		sec, err1 := strconv.ParseInt(f[1], 10, 64)

@@ -84,5 +84,7 @@ func unescape(s string) (string, bool) {
 // because some file systems fold them. A dot does not, because Windows drops it at the
 // end.
 func literal(c byte) bool {
-	return 'a' <= c && c <= 'z' || '0' <= c && c <= '9' || c == '-' || c == '_'
+	lower := 'a' <= c && c <= 'z'
+	digit := '0' <= c && c <= '9'
+	return lower || digit || c == '-' || c == '_'
 }

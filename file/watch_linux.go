@@ -24,7 +24,10 @@ type watcher struct {
 func (w *watcher) watch(path string) (changed <-chan struct{}, stop func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed || w.file == nil && !w.start() {
+	if w.closed {
+		return unwatched(path)
+	}
+	if w.file == nil && !w.start() {
 		return unwatched(path)
 	}
 	// If a file is removed, its number of links changes, which is a change of its

@@ -44,7 +44,8 @@ func notFound(a *storehttp.Answer, kind string) bool {
 
 // lostRace reports whether a write has found another version of the Lease, or none.
 func lostRace(a *storehttp.Answer) bool {
-	return a.Status == http.StatusConflict && statusOf(a).Reason != "" || notFound(a, "leases")
+	conflicts := a.Status == http.StatusConflict && statusOf(a).Reason != ""
+	return conflicts || notFound(a, "leases")
 }
 
 // failure returns the error for an answer to verb.

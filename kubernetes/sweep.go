@@ -54,8 +54,14 @@ func (s *sweeper) wrote(date time.Time, created bool) {
 	if s.created.Load() >= manyLeases {
 		pause = sweepSooner
 	}
-	if due := created && s.done == nil || time.Since(s.last) >= pause; !due || s.closed || date.IsZero() || s.running.Swap(true) {
+
+	isFirst := created && s.done == nil
+	due := isFirst || time.Since(s.last) >= pause
+	if !due || s.closed || date.IsZero() {
 		return
+	}
+	if s.running.Swap(true) {
+		return // the last sweep has not finished
 	}
 	s.created.Store(0)
 	ctx, cancel := context.WithTimeout(context.Background(), sweepTime)
@@ -101,7 +107,9 @@ func (s *sweeper) remove(ctx context.Context, leases []lease) bool {
 			a, err := send(ctx, s.api.lists, http.MethodDelete, s.api.leases()+"/"+l.Metadata.Name, map[string]any{
 				"preconditions": map[string]string{"uid": l.Metadata.UID, "resourceVersion": l.Metadata.ResourceVersion},
 			})
-			if err != nil || a.Status/100 != 2 && !lostRace(a) {
+			switch {
+			case err != nil,
+				a.Status/100 != 2 && !lostRace(a):
 				failed.Store(true)
 			}
 		})
@@ -115,7 +123,9 @@ func (s *sweeper) remove(ctx context.Context, leases []lease) bool {
 func (l *lease) unused(date time.Time) bool {
 	m := &l.Metadata
 	until, err := strconv.ParseInt(m.Labels[untilLabel], 10, 64)
-	if f := l.foreign(); f != nil && f.ID != "" || l.coordinated() {
+	foreign := l.foreign()
+	hasForeignHolder := foreign != nil && foreign.ID != ""
+	if hasForeignHolder || l.coordinated() {
 		return false
 	}
 	// The clients' clocks must agree that the holder has ended, or one wrong server could end it.

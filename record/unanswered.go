@@ -19,7 +19,10 @@ type unanswered struct {
 // have been late. Once anybody else has written, u can neither be applied nor undone.
 func (u *unanswered) needsUndo(o Object, b *stampedBody) bool {
 	late := !u.deadline.IsZero() && !time.Now().Before(u.deadline)
-	return o.Version == u.old || late && b.write() == u.write && o.Foreign == nil
+	if o.Version == u.old {
+		return true
+	}
+	return late && b.write() == u.write && o.Foreign == nil
 }
 
 // unansweredWrites holds the latest unanswered write of each key.

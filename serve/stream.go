@@ -30,8 +30,8 @@ func (v view) event(changed bool) [][]byte {
 	return [][]byte{fmt.Appendf(nil, "event: same\ndata: {\"age_ms\":%d}\n\n", v.age())}
 }
 
-// tell sends the event for v, and reports whether the write succeeded.
-func (h *Handler) tell(w http.ResponseWriter, v view, changed bool) bool {
+// sendEvent sends the event for v, and reports whether the write succeeded.
+func (h *Handler) sendEvent(w http.ResponseWriter, v view, changed bool) bool {
 	if changed {
 		defer h.turn(v)()
 	}
@@ -70,7 +70,7 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request, u user) {
 			}
 			changed := first || !slices.EqualFunc(v, last, func(s, old *snapshot) bool { return !s.changed(old) })
 			last, first = v, false // always keep the newest view, so that old snapshots can be garbage collected
-			if !h.tell(w, v, changed) {
+			if !h.sendEvent(w, v, changed) {
 				return
 			}
 		}

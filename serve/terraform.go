@@ -28,11 +28,11 @@ type lockInfo struct {
 
 // label returns the claim label for i, which is visible to everyone who can see the lock.
 func (i lockInfo) label() string {
-	return brief(i.Who, 300) + " terraform " + brief(i.Operation, 100) + " " + brief(i.Version, 50)
+	return truncatedText(i.Who, 300) + " terraform " + truncatedText(i.Operation, 100) + " " + truncatedText(i.Version, 50)
 }
 
-// brief returns s without control characters, and at most n bytes of it.
-func brief(s string, n int) string {
+// truncatedText returns s without control characters, and at most n bytes of it.
+func truncatedText(s string, n int) string {
 	s = strings.Map(func(r rune) rune {
 		if r < ' ' || r == 0x7f {
 			return ' '
@@ -113,7 +113,8 @@ func (h *Handler) terraform(w http.ResponseWriter, r *http.Request, u user) {
 // the two results are equal, and the UUID must stay secret.
 func (h *Handler) terraformClaims(u user, key string, info lockInfo) (c, bare driver.Claim, err error) {
 	bare, err = h.unrenewedClaim(acquireIn{Key: key, Label: info.label(), ID: info.ID})
-	if err != nil || h.opts.Authorize == nil && info.Created.IsZero() {
+	onlyUUID := h.opts.Authorize == nil && info.Created.IsZero()
+	if err != nil || onlyUUID {
 		return bare, bare, err
 	}
 	return withTail(bare, terraformOwner(u, key)+digest(info.Created.UTC().Format(time.RFC3339Nano))), bare, nil

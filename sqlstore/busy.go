@@ -16,8 +16,8 @@ import (
 // the others of its key from answering in time.
 type oneWriter struct{ driver.Backend }
 
-// hastyKey is in the context of a request that wants to hear at once that the file is locked.
-type hastyKey struct{}
+// reportLockedKey is in the context of a request that wants to hear at once that the file is locked.
+type reportLockedKey struct{}
 
 // Acquire implements driver.Backend.
 func (b oneWriter) Acquire(ctx context.Context, c driver.Claim) (g driver.Grant, err error) {
@@ -79,9 +79,9 @@ func (b oneWriter) Inspect(ctx context.Context, key string, limit int) (s driver
 // untilUnlocked repeats request while the file is locked, and reports whether it still was
 // after limit. Then nothing was written.
 func untilUnlocked(ctx context.Context, limit time.Duration, request func(context.Context) error) (busy bool, err error) {
-	start, hasty := time.Now(), context.WithValue(ctx, hastyKey{}, true)
+	start, reportLocked := time.Now(), context.WithValue(ctx, reportLockedKey{}, true)
 	for try := 0; ; try++ {
-		if err = request(hasty); !errors.Is(err, errFileLocked) {
+		if err = request(reportLocked); !errors.Is(err, errFileLocked) {
 			return false, err
 		}
 		if time.Since(start) >= limit {

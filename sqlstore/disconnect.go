@@ -12,7 +12,10 @@ import (
 // connectionClosed reports whether the peer had closed the connection of a statement. The MySQL
 // driver only logs the cause.
 func connectionClosed(err error) bool {
-	return retry.Disconnected(err) || err != nil && strings.HasSuffix(err.Error(), "invalid connection")
+	if retry.Disconnected(err) {
+		return true
+	}
+	return err != nil && strings.HasSuffix(err.Error(), "invalid connection")
 }
 
 // dropClosed pings idle connections until one is open, so that a repeated statement gets that one.

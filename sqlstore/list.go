@@ -38,7 +38,10 @@ func (s *store) List(ctx context.Context, prefix string) iter.Seq2[record.Record
 			if err == nil {
 				r, first, err = s.listed(ctx, r, seen)
 			}
-			if first && !yield(r, err) || err != nil {
+			if first && !yield(r, err) {
+				return
+			}
+			if err != nil {
 				return
 			}
 		}
@@ -63,7 +66,10 @@ func (s *store) rows(ctx context.Context, prefix string) iter.Seq2[record.Record
 				return
 			}
 			for i, r := range page {
-				if !strings.HasPrefix(names[i], from) || r.Version != "" && !yield(r, nil) {
+				if !strings.HasPrefix(names[i], from) {
+					return // the rows are sorted, so no later one has the prefix
+				}
+				if r.Version != "" && !yield(r, nil) {
 					return
 				}
 				last = names[i]

@@ -90,7 +90,10 @@ func (u *URL) lateHosts(text, path string) (own string, hosts []string) {
 		end += i
 		later, certain := u.readHosts(text[end:], strings.Trim(cmp.Or(path, text[:end]), "/"))
 		repeats := strings.Contains(text[end:], "/"+text[:end])
-		if later != nil && (certain || end == 0 && text[0] == ',') && (hosts == nil || repeats) {
+		leadingComma := end == 0 && text[0] == ','
+		splits := later != nil && (certain || leadingComma)
+		wins := hosts == nil || repeats
+		if splits && wins {
 			own, hosts = text[:end], later // a later split wins if the path is repeated after it: in a/x,y,b/x,y the path is "x,y", not "x"
 		}
 	}
@@ -134,8 +137,11 @@ func (u *URL) looksLikeHost(h Host) bool {
 		if net.ParseIP(first.Name) != nil {
 			return first.Port == h.Port
 		}
-		sibling := letters(first.Name) == letters(h.Name) || domain != "" && strings.HasSuffix(first.Name, "."+domain)
-		return first.Port == h.Port || sibling && first.Name != h.Name
+
+		sameDomain := domain != "" && strings.HasSuffix(first.Name, "."+domain)
+		similar := letters(first.Name) == letters(h.Name) || sameDomain
+		sibling := similar && first.Name != h.Name
+		return first.Port == h.Port || sibling
 	})
 }
 

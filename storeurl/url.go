@@ -82,7 +82,8 @@ func (u *URL) Servers() []*URL {
 func (u *URL) AddPasswords(lookup func(variable string) (string, bool)) {
 	for _, s := range u.Servers() {
 		for _, name := range u.opener.PasswordVariables {
-			if s.HasPassword || u.opener.PasswordNeedsUser && s.User == "" {
+			lacksUser := u.opener.PasswordNeedsUser && s.User == ""
+			if s.HasPassword || lacksUser {
 				break
 			}
 			s.Password, s.HasPassword = lookup(name)

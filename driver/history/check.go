@@ -143,7 +143,9 @@ func disjoint(holds []Hold, report reporter) {
 		} else {
 			units += sign * c.Weight
 		}
-		if e.begin && (exclusive > 1 || exclusive == 1 && units > 0 || units > capacity) {
+		exclusiveBesideShares := exclusive == 1 && units > 0
+		overlaps := exclusive > 1 || exclusiveBesideShares || units > capacity
+		if e.begin && overlaps {
 			for _, other := range slices.Sorted(maps.Keys(live)) { // report only the first overlapping hold
 				if other != e.hold {
 					o := holds[other]

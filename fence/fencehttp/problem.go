@@ -74,7 +74,10 @@ var errTooLong = errors.New("the body is too long")
 // returns nil. That does not mean success: check the status too.
 func Refusal(resp *http.Response) error {
 	kind, _, err := mime.ParseMediaType(resp.Header.Get("Content-Type"))
-	if err != nil || kind != "application/problem+json" || resp.StatusCode != http.StatusPreconditionFailed && resp.StatusCode != http.StatusConflict {
+	if err != nil || kind != "application/problem+json" {
+		return nil
+	}
+	if resp.StatusCode != http.StatusPreconditionFailed && resp.StatusCode != http.StatusConflict {
 		return nil
 	}
 	const most = 16 << 20 // a generous limit, because the tokens in the body contain the escaped lock name, which can be long

@@ -54,7 +54,8 @@ func PairsURL(scheme string, pairs [][2]string) (string, bool) {
 		}
 	}
 	hosts, ports := strings.Split(place["host"], ","), strings.Split(place["port"], ",")
-	if place["host"] == "" || len(ports) != 1 && len(ports) != len(hosts) {
+	portsFit := len(ports) == 1 || len(ports) == len(hosts) // one for all hosts, or one for each
+	if place["host"] == "" || !portsFit {
 		return "", false
 	}
 	for i, host := range hosts {

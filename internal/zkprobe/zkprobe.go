@@ -59,7 +59,13 @@ func (s Server) Tick(ctx context.Context) time.Duration {
 // shortest may be over on a busy server before there is an answer: then it asks again.
 func (s Server) Agree(ctx context.Context, session time.Duration) (agreed time.Duration, err error) {
 	for range 10 {
-		if agreed, err = s.session(ctx, session); err == nil || !errors.Is(err, io.EOF) && !neterr.Reset(err) && !errors.Is(err, errNoSession) {
+		agreed, err = s.session(ctx, session)
+		if err == nil {
+			break
+		}
+
+		expiredFirst := errors.Is(err, io.EOF) || neterr.Reset(err) || errors.Is(err, errNoSession)
+		if !expiredFirst {
 			break
 		}
 	}

@@ -88,17 +88,26 @@ func (c *credentials) replace(ctx context.Context, refused aws.Credentials) bool
 	}
 	c.mu.Unlock()
 	keys, err := c.get(ctx)
-	// If the new keys are late, the next try says so. The refusal would be final.
-	return err != nil && ctx.Err() != nil ||
-		err == nil && (keys.AccessKeyID != refused.AccessKeyID || keys.SecretAccessKey != refused.SecretAccessKey || keys.SessionToken != refused.SessionToken)
+	if err != nil {
+		return ctx.Err() != nil // if the new keys are late, the next try says so. The refusal would be final
+	}
+	return keys.AccessKeyID != refused.AccessKeyID || keys.SecretAccessKey != refused.SecretAccessKey || keys.SessionToken != refused.SessionToken
 }
 
 // overloaded reports whether a source of credentials has answered that it can't serve now.
 func overloaded(err error) bool {
 	var status interface{ HTTPStatusCode() int }
+	if errors.As(err, &status) {
+		if n := status.HTTPStatusCode(); n >= 500 || n == http.StatusTooManyRequests {
+			return true
+		}
+	}
+
 	var code interface{ ErrorCode() string }
-	return errors.As(err, &status) && (status.HTTPStatusCode() >= 500 || status.HTTPStatusCode() == http.StatusTooManyRequests) ||
-		errors.As(err, &code) && (strings.HasPrefix(code.ErrorCode(), "Throttling") || code.ErrorCode() == "IDPCommunicationError")
+	if !errors.As(err, &code) {
+		return false
+	}
+	return strings.HasPrefix(code.ErrorCode(), "Throttling") || code.ErrorCode() == "IDPCommunicationError"
 }
 
 // isLastResort reports whether the SDK has found no setting, and so asks for the role of an EC2 machine.

@@ -25,7 +25,8 @@ type Failure struct {
 // they pause about as long as the attempt: with growing pauses a client that has lost would go on losing.
 func (p *policy) Retry(now time.Time, f Failure) time.Duration {
 	eager := f.Holder || f.Count <= maxEager || p.starves(now)
-	if f.Count <= 1 || f.Rival && eager {
+	racesAgain := f.Rival && eager
+	if f.Count <= 1 || racesAgain {
 		return 0
 	}
 	limit := min(time.Millisecond<<min(f.Count-1, 10), maxPause)
