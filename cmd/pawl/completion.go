@@ -132,7 +132,11 @@ func (p *program) completeRun(cmd *cobra.Command, args []string, begun string) (
 // completed. cobra has removed a flag whose value may be next.
 func (p *program) typed(words []string, begun *string) []string {
 	n := len(p.args)
-	if n < 2 || !strings.HasPrefix(p.args[n-1], "-") && !strings.HasPrefix(p.args[n-2], "-") {
+	if n < 2 {
+		return words
+	}
+	nearFlag := strings.HasPrefix(p.args[n-1], "-") || strings.HasPrefix(p.args[n-2], "-")
+	if !nearFlag {
 		return words
 	}
 	if flag, value, ok := strings.Cut(p.args[n-1], "="); ok && strings.HasPrefix(flag, "-") {

@@ -61,8 +61,10 @@ func publicUser(u, used *storeurl.URL) string {
 		return ""
 	}
 	login := u.Servers()[0]
-	hasPassword := login.Password != "" || u.String() == used.String() &&
-		slices.ContainsFunc(used.Servers(), func(s *storeurl.URL) bool { return s.User == login.User && s.Password != "" })
+	hasPassword := login.Password != ""
+	if !hasPassword && u.String() == used.String() {
+		hasPassword = slices.ContainsFunc(used.Servers(), func(s *storeurl.URL) bool { return s.User == login.User && s.Password != "" })
+	}
 	switch store := open.StoreOf(u).Schemes[0].Name; {
 	case hasPassword || login.User == "":
 	case store == "nats": // a word alone before the @ is a token

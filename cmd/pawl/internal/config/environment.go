@@ -28,6 +28,7 @@ func Unknown(environ, others []string) []string {
 // ofService reports whether Kubernetes sets such a variable for a Service, whose name may
 // be pawl or pawl-redis.
 func ofService(name, value string) bool {
+	portAsURL := strings.HasSuffix(name, "_PORT") && strings.Contains(value, "://")
 	return strings.HasSuffix(name, "_SERVICE_HOST") || strings.Contains(name, "_SERVICE_PORT") ||
-		strings.Contains(name, "_PORT_") || strings.HasSuffix(name, "_PORT") && strings.Contains(value, "://")
+		strings.Contains(name, "_PORT_") || portAsURL
 }

@@ -55,7 +55,9 @@ func checkLimits(text string) error {
 	inValue := false
 	for i := 0; i < len(text); i++ {
 		c := text[i]
-		long := (c == '=' || c == ']' && !inValue) && i-name > maxName
+		endsHeader := c == ']' && !inValue
+		endsName := c == '=' || endsHeader
+		long := endsName && i-name > maxName
 		switch c {
 		case '#':
 			comment, _, _ := strings.Cut(text[i:], "\n")

@@ -37,7 +37,8 @@ func (r Reading) Apart() time.Duration {
 
 // Closer returns the more exact of two readings.
 func (r Reading) Closer(o Reading) Reading {
-	if r.Err != nil || o.Err == nil && o.Off-o.Low < r.Off-r.Low {
+	otherIsCloser := o.Err == nil && o.Off-o.Low < r.Off-r.Low
+	if r.Err != nil || otherIsCloser {
 		return o
 	}
 	return r

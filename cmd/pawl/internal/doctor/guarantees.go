@@ -143,7 +143,9 @@ func (e *Exam) Conclude(rest [4]Guarantee, durable, fair, quorum Cell) {
 
 // worse returns what is left of a promise that had been so when f has been looked at.
 func worse(so, now Cell, f Fault) Cell {
-	if now.Answer == No && so.Answer != No || now.Answer == Unsure && so.Answer == Yes {
+	becomesNo := now.Answer == No && so.Answer != No
+	becomesUnsure := now.Answer == Unsure && so.Answer == Yes
+	if becomesNo || becomesUnsure {
 		return Cell{now.Answer, fmt.Sprintf("if %v: %s", f, now.Why)}
 	}
 	return so

@@ -148,12 +148,12 @@ func (c *clocks) put(name string, lead time.Duration) {
 func (c *clocks) set(r *server) {
 	if c.library == "" {
 		c.s.must("expire the lock on "+r.name, r.rdb.Expire(c.s.ctx, key, 0).Err())
-		c.s.tell(r.name, Note, "is forced to expire the lock, to simulate a clock jump of %v. Its clock can't be set here: %s", ahead, plain.Text(c.why.Error()))
+		c.s.record(r.name, Note, "is forced to expire the lock, to simulate a clock jump of %v. Its clock can't be set here: %s", ahead, plain.Text(c.why.Error()))
 		return
 	}
 	c.put(r.name, ahead)
 	if c.lead(r) < ahead/2 {
 		c.s.must("set the clock of "+r.name, errors.New("the clock did not change"))
 	}
-	c.s.tell(r.name, Note, "has its clock set forward by %v, so the lock expires on this server", ahead)
+	c.s.record(r.name, Note, "has its clock set forward by %v, so the lock expires on this server", ahead)
 }

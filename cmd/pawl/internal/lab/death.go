@@ -32,7 +32,7 @@ func diesHolding(behaviour, where string) func(*stage) {
 		a.next()
 		a.crash(where)
 		b.lock(long)
-		s.tell("redis", Note, "reports that %s has no TTL: it stays until somebody deletes it manually", key)
+		s.record("redis", Note, "reports that %s has no TTL: it stays until somebody deletes it manually", key)
 	}
 }
 
@@ -46,7 +46,7 @@ func diesAsking(s *stage) {
 	b.crash("before it sends EXPIRE")
 	a.goOn()
 	a.next()
-	s.tell("redis", Note, "reports that %s has no TTL: it stays until somebody deletes it manually", key)
+	s.record("redis", Note, "reports that %s has no TTL: it stays until somebody deletes it manually", key)
 }
 
 func diesWithPawl(s *stage) {

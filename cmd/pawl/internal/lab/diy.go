@@ -36,18 +36,18 @@ func (c *diy) lock(ttl time.Duration) {
 	ok, err := c.rdb.SetNX(c.s.ctx, key, c.name, ttl).Result()
 	c.s.must(c.name+" takes the lock", err)
 	if !ok {
-		c.s.tell(c.name, Held, "sends SET %s %s NX PX %d: rejected, another client has the lock", key, c.name, ttl.Milliseconds())
+		c.s.record(c.name, Held, "sends SET %s %s NX PX %d: rejected, another client has the lock", key, c.name, ttl.Milliseconds())
 		return
 	}
 	c.believes = true
-	c.s.tell(c.name, Granted, "sends SET %s %s NX PX %d: OK, it has the lock", key, c.name, ttl.Milliseconds())
+	c.s.record(c.name, Granted, "sends SET %s %s NX PX %d: OK, it has the lock", key, c.name, ttl.Milliseconds())
 }
 
 // unlock deletes the lock without a look at whose it is.
 func (c *diy) unlock() {
 	c.s.must(c.name+" deletes the lock", c.rdb.Del(c.s.ctx, key).Err())
 	c.believes = false
-	c.s.tell(c.name, Released, "is done, and sends DEL %s", key)
+	c.s.record(c.name, Released, "is done, and sends DEL %s", key)
 }
 
 // lockMost takes the lock on a majority of three servers, as Redlock does. Nodes are those
@@ -62,9 +62,9 @@ func (c *diy) lockMost(nodes ...*server) {
 		}
 	}
 	if len(got) < 2 {
-		c.s.tell(c.name, Held, "sends SET %s %s NX PX %d to all reachable servers: OK from %d, which is not a majority", key, c.name, long.Milliseconds(), len(got))
+		c.s.record(c.name, Held, "sends SET %s %s NX PX %d to all reachable servers: OK from %d, which is not a majority", key, c.name, long.Milliseconds(), len(got))
 		return
 	}
 	c.believes = true
-	c.s.tell(c.name, Granted, "sends SET %s %s NX PX %d to all reachable servers: OK from %s, a majority of the three", key, c.name, long.Milliseconds(), strings.Join(got, " and "))
+	c.s.record(c.name, Granted, "sends SET %s %s NX PX %d to all reachable servers: OK from %s, a majority of the three", key, c.name, long.Milliseconds(), strings.Join(got, " and "))
 }

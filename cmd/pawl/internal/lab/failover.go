@@ -63,7 +63,7 @@ func overtaken(a, b *client, account *account, happens func()) {
 // fail kills the master.
 func (r *server) fail() {
 	r.crash()
-	r.s.tell(r.name, Note, "dies")
+	r.s.record(r.name, Note, "dies")
 }
 
 func failoverWait(s *stage) {
@@ -121,7 +121,7 @@ func failoverQuarantine(s *stage) {
 	forB.Store(replica)
 	b.attempt(driver.ErrRefused)
 	a.awaitLoss()
-	s.tell("A", Note, "could not renew, sees by its own clock that the lease has expired, and stops")
+	s.record("A", Note, "could not renew, sees by its own clock that the lease has expired, and stops")
 	b.attempt()
 	b.work(account, 5)
 }

@@ -36,12 +36,12 @@ func pausedHeld(s *stage) {
 	a.stop("as in a long garbage collection, or on a suspended machine")
 	a.goOn() // as soon as it is awake
 	s.until("the lock expires", store.free)
-	s.tell("sqlite", Note, "frees the lock because its TTL has expired")
+	s.record("sqlite", Note, "frees the lock because its TTL has expired")
 	b.acquire()
 	read, err := balance(s.ctx, db)
 	s.must("B reads the balance", err)
 	s.must("B writes", deposit(s.ctx, db, b.lease, read+5))
-	s.tell("B", Wrote, "reads %d, adds 5, and writes %d in a transaction with sqlstore.Held: committed", read, read+5)
+	s.record("B", Wrote, "reads %d, adds 5, and writes %d in a transaction with sqlstore.Held: committed", read, read+5)
 	a.wake()
 	a.next()
 }

@@ -75,7 +75,7 @@ func forgets(s *stage, q *redis.Quarantine) {
 	read := account.read("A", ". It could not reach n3, and did not need to")
 	nodes[1].crash()
 	nodes[1].begin()
-	s.tell("n2", Note, "dies, and restarts without its data")
+	s.record("n2", Note, "dies, and restarts without its data")
 	if q != nil {
 		b.attempt(pawl.ErrHeld)
 		a.learn() // n1 alone is no majority

@@ -45,7 +45,7 @@ func paused(s *stage, store place, guard *fence.Memory) {
 	a.stop("as in a long garbage collection, or on a suspended machine")
 	a.goOn() // as soon as it is awake
 	s.until("the lock expires", store.free)
-	s.tell(store.stand().Name, Note, "frees the lock because its TTL has expired")
+	s.record(store.stand().Name, Note, "frees the lock because its TTL has expired")
 	b.acquire()
 	b.work(account, 5)
 	a.wake()

@@ -211,7 +211,8 @@ func (p *picture) arrow(c column, a Anomaly) {
 				drawn.To = l.Y - barHigh/2
 			}
 		case l.Role == Store && stand.Trouble == Fine:
-			did := stand != before[i] || kind == Granted && stand.Holder == c.Event.Who
+			grants := kind == Granted && stand.Holder == c.Event.Who
+			did := stand != before[i] || grants
 			if did || !changed { // the last store that it has changed, or else the last one
 				drawn.To = l.Y - barHigh/2
 			}

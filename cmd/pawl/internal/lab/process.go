@@ -79,7 +79,7 @@ func (c *process) next() step {
 	case Released:
 		c.believes = false
 	}
-	c.s.tell(c.name, done.Kind, "%s", done.Text)
+	c.s.record(c.name, done.Kind, "%s", done.Text)
 	return done
 }
 
@@ -93,14 +93,14 @@ func (c *process) goOn() {
 func (c *process) crash(where string) {
 	c.kill()
 	c.believes, c.trouble = false, Dead
-	c.s.tell(c.name, Note, "is killed %s", where)
+	c.s.record(c.name, Note, "is killed %s", where)
 }
 
 // stop stops the client, which believes what it did.
 func (c *process) stop(why string) {
 	c.s.must("stop "+c.name, c.freeze())
 	c.trouble = Frozen
-	c.s.tell(c.name, Note, "is paused, %s", why)
+	c.s.record(c.name, Note, "is paused, %s", why)
 }
 
 // wake lets it go on after stop.

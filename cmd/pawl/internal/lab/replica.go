@@ -41,7 +41,7 @@ func (r *server) follow(master *server) {
 	host, port, _ := net.SplitHostPort(master.addr)
 	r.s.must("make "+r.name+" a replica", r.rdb.ReplicaOf(r.s.ctx, host, port).Err())
 	r.awaitLink(master)
-	r.s.tell(r.name, Note, "now replicates from %s, and has discarded the data that its new master lacks", master.name)
+	r.s.record(r.name, Note, "now replicates from %s, and has discarded the data that its new master lacks", master.name)
 }
 
 // fallBehind has a replica get nothing any more of what master writes.
@@ -50,7 +50,7 @@ func (r *server) fallBehind(master *server) {
 	r.trouble = CutOff
 	r.s.must("cut the links of the "+master.name, master.rdb.Do(r.s.ctx, "CLIENT", "KILL", "TYPE", "replica").Err())
 	r.s.until("the "+master.name+" has lost "+r.name, func() bool { return !master.writesTo(r, ",") })
-	r.s.tell(r.name, Note, "falls behind: its link to the %s is cut", master.name)
+	r.s.record(r.name, Note, "falls behind: its link to the %s is cut", master.name)
 }
 
 // catchUp ends that.
@@ -58,7 +58,7 @@ func (r *server) catchUp(master *server) {
 	r.s.must("wake "+r.name, r.thaw())
 	r.trouble = Fine
 	r.awaitLink(master)
-	r.s.tell(r.name, Note, "has reconnected, and has caught up with the %s", master.name)
+	r.s.record(r.name, Note, "has reconnected, and has caught up with the %s", master.name)
 }
 
 // promote makes a master of a replica, as Sentinel does.
@@ -68,7 +68,7 @@ func (r *server) promote() {
 		r.trouble = Fine
 	}
 	r.s.must("promote "+r.name, r.rdb.ReplicaOf(r.s.ctx, "NO", "ONE").Err())
-	r.s.tell(r.name, Note, "is promoted to master, as in a Sentinel failover")
+	r.s.record(r.name, Note, "is promoted to master, as in a Sentinel failover")
 }
 
 // An alias is the name of the master, for one client: it leads to another server after a

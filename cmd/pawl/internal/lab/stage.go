@@ -145,8 +145,8 @@ func (s *stage) join(l lane) {
 	s.lanes = slices.Insert(s.lanes, i, l)
 }
 
-// tell writes down what happened to who, and how everybody stands now.
-func (s *stage) tell(who string, kind Kind, format string, args ...any) {
+// record writes down what happened to who, and how everybody stands now.
+func (s *stage) record(who string, kind Kind, format string, args ...any) {
 	if s.began.IsZero() {
 		s.began = time.Now()
 	}

@@ -18,10 +18,10 @@ func TestEventsOfAReaderWhoIsFarBehind(t *testing.T) {
 	e := NewEvents("k", w)
 	const many = 2 * eventsKept
 	for range many {
-		e.tell(event{Event: "renewed"})
+		e.emit(event{Event: "renewed"})
 	}
 	e.Close(time.Millisecond)        // returns though nobody reads
-	e.tell(event{Event: "released"}) // comes to nothing
+	e.emit(event{Event: "released"}) // comes to nothing
 	go func() {
 		<-e.ended
 		w.Close()

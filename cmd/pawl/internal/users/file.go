@@ -111,7 +111,8 @@ func (l *Login) addUser(at line) error {
 	if usable && clean != at.value {
 		tokens = append(tokens, l.digest(clean))
 	}
-	if !usable && clean != at.value || strings.ContainsFunc(clean, unicode.IsSpace) {
+	worksOnlyAsWritten := !usable && clean != at.value
+	if worksOnlyAsWritten || strings.ContainsFunc(clean, unicode.IsSpace) {
 		l.warn(at, "has spaces or a comment that count as part of its token: generate a token with openssl rand -hex 20, and put roles in --rights")
 	} else if input.Unquote(clean) != clean || strings.Contains(clean, ":") {
 		l.warn(at, "has quotes or a second colon that count as part of its token: remove them, and put roles in --rights")

@@ -55,7 +55,11 @@ func askMembers(ctx context.Context, client *clientv3.Client, before []member) [
 func strangers(first, later []member) (one, two int, found bool) {
 	for i, a := range first {
 		j := slices.IndexFunc(later, func(b member) bool {
-			return a.id != 0 && b.id != 0 && (a.cluster != b.cluster || a.id == b.id && b.revision < a.revision)
+			if a.id == 0 || b.id == 0 {
+				return false
+			}
+			revisionFell := a.id == b.id && b.revision < a.revision
+			return a.cluster != b.cluster || revisionFell
 		})
 		if j >= 0 {
 			return i, j, true

@@ -141,7 +141,7 @@ func (e *exam) etcdVersion(server, version string) {
 	series := fmt.Sprintf("%d.%d", major, minor)
 	least, listed := soundEtcd[series]
 	switch {
-	case major < 3 || major == 3 && minor < 4:
+	case major < 3, major == 3 && minor < 4:
 		e.Found(etcdVersion, doctor.Fail, server, "upgrade to etcd 3.5.23, 3.6.5 or later", "etcd %s is too old", version)
 	case listed && patch < least:
 		e.Found(etcdVersion, doctor.Fail, server, fmt.Sprintf("upgrade to etcd %s.%d or later", series, least),

@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 	"fmt"
+	"slices"
 )
 
 // replayMayFail reports whether the server may skip locks when it loads its append-only file.
@@ -11,7 +12,7 @@ import (
 func (s *server) replayMayFail(ctx context.Context, prefix string) bool {
 	var major, minor int
 	fmt.Sscanf(s.info["redis_version"], "%d.%d", &major, &minor) // an unknown version counts as old
-	if fixed := major > 8 || major == 8 && minor >= 8; fixed {
+	if fixed := slices.Compare([]int{major, minor}, []int{8, 8}) >= 0; fixed {
 		return false
 	}
 	for _, key := range []string{unused(prefix), unused(ownPrefix)} {

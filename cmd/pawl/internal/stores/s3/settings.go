@@ -82,8 +82,11 @@ const largestLock = 1 << 20
 func (r rule) covers(folder string) bool {
 	prefix := r.Prefix + r.Filter.Prefix + r.Filter.And.Prefix
 	rest, within := strings.CutPrefix(prefix, folder)
-	return r.Status == "Enabled" && (strings.HasPrefix(folder, prefix) || within && !strings.Contains(rest, "/")) &&
-		len(r.Filter.Tags)+len(r.Filter.And.Tags) == 0 && max(r.Filter.LargerThan, r.Filter.And.LargerThan) < largestLock
+	namesSomeLocks := within && !strings.Contains(rest, "/")
+	prefixMatches := strings.HasPrefix(folder, prefix) || namesSomeLocks
+	needsNoTags := len(r.Filter.Tags)+len(r.Filter.And.Tags) == 0
+	sizeMatches := max(r.Filter.LargerThan, r.Filter.And.LargerThan) < largestLock
+	return r.Status == "Enabled" && prefixMatches && needsNoTags && sizeMatches
 }
 
 func (e *exam) lifecycle(ctx context.Context) {

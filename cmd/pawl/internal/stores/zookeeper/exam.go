@@ -111,7 +111,7 @@ func (e *exam) zooKeeperVersion(server, version string) {
 	switch {
 	case err != nil:
 		e.Found(zooKeeperVersion, doctor.Unknown, server, "add srvr to 4lw.commands.whitelist", "the server does not report its version")
-	case major < 3 || major == 3 && minor < 5:
+	case major < 3, major == 3 && minor < 5:
 		e.Found(zooKeeperVersion, doctor.Fail, server, "upgrade to ZooKeeper 3.5 or later", "ZooKeeper %s has no container nodes, which locks need", version)
 	default:
 		e.Report.Kind = "ZooKeeper " + version
