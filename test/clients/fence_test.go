@@ -87,8 +87,11 @@ func startFencer(t *testing.T, server, language, driver string, dialect fencesql
 	if language == "node" {
 		cmd = newest(t, node(t, "--no-warnings", "fencer.mjs"))
 		cmd.Env = append(cmd.Env, "NODE_PATH="+npmPackage(t, "clients-users", ""))
-	} else if cmd = python(t, debian, "fencer.py"); dialect != fencesql.SQLite {
-		requireModule(t, driver)
+	} else {
+		cmd = python(t, debian, "fencer.py")
+		if dialect != fencesql.SQLite {
+			requireModule(t, driver)
+		}
 	}
 	cmd.Args = append(cmd.Args, server, driver, string(dialect), source)
 	return startScript(t, cmd)
