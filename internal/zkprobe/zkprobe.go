@@ -64,8 +64,8 @@ func (s Server) Agree(ctx context.Context, session time.Duration) (agreed time.D
 			break
 		}
 
-		expiredFirst := errors.Is(err, io.EOF) || neterr.Reset(err) || errors.Is(err, errNoSession)
-		if !expiredFirst {
+		mayHaveExpired := errors.Is(err, io.EOF) || neterr.Reset(err) || errors.Is(err, errNoSession)
+		if !mayHaveExpired {
 			break
 		}
 	}
