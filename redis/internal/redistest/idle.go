@@ -44,6 +44,7 @@ func (b *Balancer) CloseIdle() {
 // connections in the client's pool.
 func ClosedPool(t *testing.T, connect Connect) {
 	testserver.RequireOpenFiles(t, 1024) // both ends of each pooled connection, and the balancer's own
+
 	var all sync.WaitGroup // the subtests mostly sleep, so they run concurrently without t.Parallel
 	defer all.Wait()
 	for name, o := range map[string]*redis.Options{"plain": nil, "durable": {Durability: redis.Durability{Replicas: 1, Timeout: time.Minute}}} {
