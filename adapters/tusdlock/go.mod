@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/adapters/tusdlock
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270104043801-988febfe46e3
+	github.com/pawlock/pawl v0.0.0-20270104130444-1add89b3db6a
 	github.com/tus/tusd/v2 v2.9.1
 )
 

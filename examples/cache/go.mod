@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/examples/cache
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270104043801-988febfe46e3
+	github.com/pawlock/pawl v0.0.0-20270104130444-1add89b3db6a
 	golang.org/x/sync v0.25.0
 )
 
