@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawlock/pawl v0.0.0-20270104130444-1add89b3db6a
+	github.com/pawlock/pawl v0.0.0-20270104143326-e7531b572535
 )
 
 replace github.com/pawlock/pawl => ..

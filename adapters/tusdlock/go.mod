@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/adapters/tusdlock
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270104130444-1add89b3db6a
+	github.com/pawlock/pawl v0.0.0-20270104143326-e7531b572535
 	github.com/tus/tusd/v2 v2.9.1
 )
 

@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/examples/cache
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270104130444-1add89b3db6a
+	github.com/pawlock/pawl v0.0.0-20270104143326-e7531b572535
 	golang.org/x/sync v0.25.0
 )
 
