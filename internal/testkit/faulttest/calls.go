@@ -22,7 +22,7 @@ type calls struct {
 	told      map[string]bool       // the IDs of the claims that were told to wait
 	newest    string                // the last of them
 	unplaced  string                // the ID of a claim that waits without a place in the queue
-	waiting   chan struct{}         // has a value if a call of Acquire has begun to wait
+	waiting   chan struct{}         // has a value if a call of Acquire has begun to wait for the play's key
 }
 
 // placeless reports whether a store with a queue has told a claim to wait without giving it a place.
@@ -143,7 +143,8 @@ func (b countedBackend) Acquire(ctx context.Context, c driver.Claim) (g driver.G
 	if errors.Is(err, driver.ErrHeld) && !c.Queue && b.injector != nil {
 		b.calls.abandon(c)
 	}
-	if held, ok := errors.AsType[*driver.HeldError](err); ok && c.Queue {
+	held, isHeld := errors.AsType[*driver.HeldError](err)
+	if isHeld && c.Queue && c.Key == b.play.key {
 		b.calls.toldToWait(c.ID, !placeless(b.Traits(), held))
 	}
 	return g, err

@@ -129,6 +129,33 @@ func TestAPlayWaitsUntilAWaiterHasItsPlace(t *testing.T) {
 	})
 }
 
+// A busy SQLite file also makes the subject wait for its other keys. Those claims never get a place,
+// because their keys are free.
+func TestAPlayDoesNotWaitForAPlaceOnAnotherKey(t *testing.T) {
+	faulttest.RunVirtual(t, func(*testing.T) faulttest.Connect {
+		s := new(memory.Store)
+		return func(_ *testing.T, in *faulttest.Injector) driver.Backend {
+			b := faulttest.InProcess(memory.New(s), in)
+			var asked sync.Map
+			return &backendtest.Faulty{Backend: b, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+				_, again := asked.LoadOrStore(c.ID, true)
+				if again || !c.Queue {
+					return b.Acquire(ctx, c)
+				}
+				if strings.HasSuffix(c.Key, "-third") {
+					return driver.Grant{}, &driver.HeldError{Left: -1}
+				}
+
+				g, err := b.Acquire(ctx, c) // a fault here starts the work on the third key
+				if errors.Is(err, driver.ErrHeld) {
+					return g, &driver.HeldError{Left: -1}
+				}
+				return g, err
+			}}
+		}
+	})
+}
+
 // SQLite says that a free key is held, if other writes keep its file locked for seconds.
 func TestATryMayFindTheStoreBlocked(t *testing.T) {
 	faulttest.RunVirtual(t, func(*testing.T) faulttest.Connect {
