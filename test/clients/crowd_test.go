@@ -32,7 +32,6 @@ var errLost = errors.New("lost")
 
 // A crowd are clients in other processes, each with a lock of its own.
 type crowd struct {
-	http     *http.Client
 	urls     []string // of the servers, which take turns
 	turn     atomic.Int64
 	renewals atomic.Int64
@@ -40,27 +39,30 @@ type crowd struct {
 	least    atomic.Int64 // the least that was left of a lease when it was renewed, in milliseconds
 }
 
-func newCrowd(t *testing.T, urls ...string) *crowd {
-	transport := &http.Transport{MaxIdleConnsPerHost: clients}
-	t.Cleanup(transport.CloseIdleConnections)
-	c := &crowd{http: &http.Client{Transport: transport}, urls: urls}
+func newCrowd(urls ...string) *crowd {
+	c := &crowd{urls: urls}
 	c.least.Store(ttl.Milliseconds())
 	return c
 }
 
 // send sends a request to the next server.
-func (c *crowd) send(op string, body any) (grant, error) {
-	return send(c.http, c.urls[int(c.turn.Add(1))%len(c.urls)], op, body)
+func (c *crowd) send(client *http.Client, op string, body any) (grant, error) {
+	return send(client, c.urls[int(c.turn.Add(1))%len(c.urls)], op, body)
 }
 
 // hold acquires the lock key, holds it until done, and releases it.
 func (c *crowd) hold(key string, ready *sync.WaitGroup, done <-chan struct{}) error {
+	// Each client has its own connections. A shared pool would dial spare ones, and the server closes
+	// those after 10 s without a request, perhaps just when a release uses one.
+	client := &http.Client{Transport: new(http.Transport)}
+	defer client.CloseIdleConnections()
+
 	claim := map[string]any{"key": key, "ttl_ms": ttl.Milliseconds(), "id": fmt.Sprintf("%032x", rand.Uint64())}
 	sent := time.Now()
-	held, err := c.send("acquire", claim)
+	held, err := c.send(client, "acquire", claim)
 	for began := sent; err != nil && time.Since(began) < hung; { // all come at once
 		sent = time.Now()
-		held, err = c.send("acquire", claim)
+		held, err = c.send(client, "acquire", claim)
 	}
 	ready.Done()
 	if err != nil {
@@ -71,14 +73,14 @@ func (c *crowd) hold(key string, ready *sync.WaitGroup, done <-chan struct{}) er
 	for wait := rand.N(renewEvery); ; { // they don't keep step
 		select {
 		case <-done:
-			if _, err := c.send("release", handle); err != nil {
+			if _, err := c.send(client, "release", handle); err != nil {
 				return fmt.Errorf("release %s: %w", key, err)
 			}
 			return nil
 		case <-time.After(wait):
 		}
 		sent := time.Now()
-		renewed, err := c.send("renew", handle)
+		renewed, err := c.send(client, "renew", handle)
 		switch left := time.Until(ends); {
 		case status(err) == http.StatusGone, left <= 0:
 			return fmt.Errorf("renew %s: %w, with %v left: %v", key, errLost, left, err)
@@ -101,12 +103,12 @@ func (c *crowd) run(t *testing.T, f func()) {
 	t.Helper()
 	done := make(chan struct{})
 	var ready, running sync.WaitGroup
-	var lost atomic.Int64
+	var failed atomic.Int64
 	began := time.Now()
 	ready.Add(clients)
 	for i := range clients {
 		running.Go(func() {
-			if err := c.hold(fmt.Sprintf("client/%d", i), &ready, done); err != nil && lost.Add(1) <= 3 {
+			if err := c.hold(fmt.Sprintf("client/%d", i), &ready, done); err != nil && failed.Add(1) <= 3 {
 				t.Error(err)
 			}
 		})
@@ -116,8 +118,8 @@ func (c *crowd) run(t *testing.T, f func()) {
 	f()
 	close(done)
 	running.Wait()
-	t.Logf("%d renewals, %d of them repeated; at least %d of %d ms were left. %d locks were lost",
-		c.renewals.Load(), c.repeated.Load(), c.least.Load(), ttl.Milliseconds(), lost.Load())
+	t.Logf("%d renewals, %d of them repeated; at least %d of %d ms were left. %d clients failed",
+		c.renewals.Load(), c.repeated.Load(), c.least.Load(), ttl.Milliseconds(), failed.Load())
 }
 
 func startOnRedis(t *testing.T) string {
@@ -134,7 +136,7 @@ func (c *crowd) awaitRenewals(t *testing.T, n int64) {
 func TestAThousandClientsKeepTheirLocks(t *testing.T) {
 	t.Parallel()
 	testserver.Needs(t, testserver.Processor)
-	c := newCrowd(t, start(t, startOnRedis(t)).URL)
+	c := newCrowd(start(t, startOnRedis(t)).URL)
 	c.run(t, func() { c.awaitRenewals(t, *rounds*clients) })
 }
 
@@ -142,7 +144,7 @@ func TestAKilledServerLosesNoLock(t *testing.T) {
 	t.Parallel()
 	testserver.Needs(t, testserver.Processor)
 	s := start(t, startOnRedis(t))
-	c := newCrowd(t, s.URL)
+	c := newCrowd(s.URL)
 	c.run(t, func() {
 		for range 3 {
 			s.kill()
@@ -156,6 +158,6 @@ func TestServersThatTakeTurnsKeepAllLocks(t *testing.T) {
 	t.Parallel()
 	testserver.Needs(t, testserver.Processor)
 	redis := startOnRedis(t)
-	c := newCrowd(t, start(t, redis).URL, start(t, redis).URL)
+	c := newCrowd(start(t, redis).URL, start(t, redis).URL)
 	c.run(t, func() { c.awaitRenewals(t, *rounds*clients) })
 }
