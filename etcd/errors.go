@@ -64,12 +64,12 @@ func connectionClosed(err error) bool {
 	return status.Code(err) == codes.Unavailable && slices.ContainsFunc([]string{"error reading from server", "transport is closing", "desc = write "}, says)
 }
 
-// refused adds to err that nothing was done.
+// refused adds to err that nothing was done, because the call has sent nothing that could take effect.
 func refused(err error) error {
 	if driver.Final(err) || errors.Is(err, driver.ErrRefused) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", driver.ErrRefused, err)
+	return retry.NotSent(err)
 }
 
 // badCertificate reports whether one side has rejected the certificate of the other. gRPC

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/storetest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
@@ -79,6 +80,9 @@ func TestAnAcquireIsRefusedIfTheFirstLoginGetsNoResponse(t *testing.T) {
 		if !errors.Is(err, driver.ErrRefused) || driver.Final(err) {
 			t.Errorf("got %v, want a refusal that may pass", err)
 		}
+		if !errors.Is(err, retry.ErrNotSent) {
+			t.Errorf("got %v, want ErrNotSent", err)
+		}
 	})
 }
 
@@ -136,7 +140,26 @@ func TestAnAcquireThatWroteNothingIsRefused(t *testing.T) {
 	})
 }
 
-// The CLI takes a refusal that is no timeout for a sign of life, and then waits without a limit.
+// The CLI takes etcd's own refusal for a sign of life, and then waits for a whole TTL.
+func TestOnlyARefusalThatEtcdDidNotGiveIsMarkedAsNotSent(t *testing.T) {
+	readFails := func(failure error, want bool) func(r, _ *rig) {
+		return func(r, _ *rig) {
+			r.failRequests(failure)
+			_, err := r.Acquire(r.t.Context(), r.try("k"))
+			if !errors.Is(err, driver.ErrRefused) || errors.Is(err, retry.ErrNotSent) != want {
+				r.t.Errorf("got %v, want a refusal that matches ErrNotSent: %v", err, want)
+			}
+		}
+	}
+	cases(t, map[string]func(r, o *rig){
+		"a closed connection": readFails(status.Error(codes.Unavailable, "error reading from server: EOF"), true),
+		"no leader":           readFails(rpctypes.ErrGRPCNoLeader, true),
+		"a new leader":        readFails(rpctypes.ErrGRPCLeaderChanged, true),
+		"a busy server":       readFails(rpctypes.ErrGRPCRequestTooManyRequests, false),
+	})
+}
+
+// The CLI reports a timeout in its own words.
 func TestADeadlineThatTheServerSeesFirstIsATimeout(t *testing.T) {
 	timesOut := func(code codes.Code) func(r, _ *rig) {
 		return func(r, _ *rig) {

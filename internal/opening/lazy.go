@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/workers"
 )
 
@@ -60,7 +61,7 @@ func (l *lazy) awaitTurn(ctx context.Context) error {
 	case l.turn <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%w: no connection yet: %w", driver.ErrRefused, context.Cause(ctx))
+		return retry.NotSent(fmt.Errorf("no connection yet: %w", context.Cause(ctx)))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/opening"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
 )
@@ -66,6 +67,9 @@ func TestARequestBehindASlowConnectIsRefusedAtItsDeadline(t *testing.T) {
 		_, err := b.Acquire(ctx, driver.Claim{Key: "k"})
 		if took := time.Since(began); !errors.Is(err, driver.ErrRefused) || took != time.Second {
 			t.Errorf("got %v after %v, want ErrRefused after 1s", err, took)
+		}
+		if !errors.Is(err, retry.ErrNotSent) {
+			t.Errorf("got %v, want ErrNotSent", err)
 		}
 		if err := errors.Join(<-patient, <-patient); err != nil || connects != 1 {
 			t.Errorf("patient requests: got %v and %d connects, want success and 1", err, connects)

@@ -17,6 +17,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/storehttp"
 	"github.com/pawlock/pawl/storeurl"
 )
@@ -122,6 +123,11 @@ func Unanswered(err error) bool {
 	return errors.As(err, &network) || errors.Is(err, io.EOF)
 }
 
+// RefusedByStore reports whether err is a refusal that the store itself has sent.
+func RefusedByStore(err error) bool {
+	return errors.Is(err, driver.ErrRefused) && !errors.Is(err, retry.ErrNotSent) && !Unanswered(err)
+}
+
 // TimedOut reports whether err says that a request missed its deadline, in the client or in the store.
 func TimedOut(err error) bool {
 	if network, ok := errors.AsType[net.Error](err); ok && network.Timeout() {
@@ -133,8 +139,7 @@ func TimedOut(err error) bool {
 // Cannot returns the verb for a message about err: "reach", or "use" if the store
 // answers, or if the cause is no outage, such as a wrong password.
 func Cannot(err error) string {
-	refused := errors.Is(err, driver.ErrRefused) && !Unanswered(err)
-	if refused || storehttp.Busy(err) || !Outage(err) {
+	if RefusedByStore(err) || storehttp.Busy(err) || !Outage(err) {
 		return "use"
 	}
 	return "reach"
