@@ -123,7 +123,8 @@ func Unanswered(err error) bool {
 	return errors.As(err, &network) || errors.Is(err, io.EOF)
 }
 
-// RefusedByStore reports whether err is a refusal that the store itself has sent.
+// RefusedByStore reports whether err is a refusal that comes neither from the connection nor from
+// a request that was never sent.
 func RefusedByStore(err error) bool {
 	return errors.Is(err, driver.ErrRefused) && !errors.Is(err, retry.ErrNotSent) && !Unanswered(err)
 }
