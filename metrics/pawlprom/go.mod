@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/metrics/pawlprom
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270104152249-07b4d4689151
+	github.com/pawlock/pawl v0.0.0-20270104161314-442b6f7f306c
 	github.com/prometheus/client_golang v1.25.0
 )
 
