@@ -111,66 +111,62 @@ func TestEachVerdictFindsItsMistake(t *testing.T) {
 	}
 }
 
-// A store may tell a claim to wait without giving it a place, as SQLite does while its file is busy.
-// If the play went on then, the writer of a crowd would get ahead of the readers.
-func TestAPlayWaitsUntilAWaiterHasItsPlace(t *testing.T) {
+// runWithFirstAttempts plays the suite on a memory store, and lets acquire handle the first attempt
+// of each claim.
+func runWithFirstAttempts(t *testing.T, acquire func(context.Context, driver.Backend, driver.Claim) (driver.Grant, error)) {
 	faulttest.RunVirtual(t, func(*testing.T) faulttest.Connect {
 		s := new(memory.Store)
 		return func(_ *testing.T, in *faulttest.Injector) driver.Backend {
 			b := faulttest.InProcess(memory.New(s), in)
 			var asked sync.Map
 			return &backendtest.Faulty{Backend: b, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-				if _, again := asked.LoadOrStore(c.ID, true); !again && c.Queue && !c.Exclusive() {
-					return driver.Grant{}, &driver.HeldError{Left: -1}
+				if _, again := asked.LoadOrStore(c.ID, true); again {
+					return b.Acquire(ctx, c)
 				}
-				return b.Acquire(ctx, c)
+				return acquire(ctx, b, c)
 			}}
 		}
+	})
+}
+
+// A store may tell a claim to wait without giving it a place, as SQLite does while its file is busy.
+// If the play went on then, the writer of a crowd would get ahead of the readers.
+func TestAPlayWaitsUntilAWaiterHasItsPlace(t *testing.T) {
+	runWithFirstAttempts(t, func(ctx context.Context, b driver.Backend, c driver.Claim) (driver.Grant, error) {
+		if c.Queue && !c.Exclusive() {
+			return driver.Grant{}, &driver.HeldError{Left: -1}
+		}
+		return b.Acquire(ctx, c)
 	})
 }
 
 // A busy SQLite file also makes the subject wait for its other keys. Those claims never get a place,
 // because their keys are free.
 func TestAPlayDoesNotWaitForAPlaceOnAnotherKey(t *testing.T) {
-	faulttest.RunVirtual(t, func(*testing.T) faulttest.Connect {
-		s := new(memory.Store)
-		return func(_ *testing.T, in *faulttest.Injector) driver.Backend {
-			b := faulttest.InProcess(memory.New(s), in)
-			var asked sync.Map
-			return &backendtest.Faulty{Backend: b, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-				_, again := asked.LoadOrStore(c.ID, true)
-				if again || !c.Queue {
-					return b.Acquire(ctx, c)
-				}
-				if strings.HasSuffix(c.Key, "-third") {
-					return driver.Grant{}, &driver.HeldError{Left: -1}
-				}
-
-				g, err := b.Acquire(ctx, c) // a fault here starts the work on the third key
-				if errors.Is(err, driver.ErrHeld) {
-					return g, &driver.HeldError{Left: -1}
-				}
-				return g, err
-			}}
+	runWithFirstAttempts(t, func(ctx context.Context, b driver.Backend, c driver.Claim) (driver.Grant, error) {
+		if !c.Queue {
+			return b.Acquire(ctx, c)
 		}
+		if strings.HasSuffix(c.Key, "-third") {
+			return driver.Grant{}, &driver.HeldError{Left: -1}
+		}
+
+		g, err := b.Acquire(ctx, c) // a fault here starts the work on the third key
+		if errors.Is(err, driver.ErrHeld) {
+			return g, &driver.HeldError{Left: -1}
+		}
+		return g, err
 	})
 }
 
 // SQLite says that a free key is held, if other writes keep its file locked for seconds.
 func TestATryMayFindTheStoreBlocked(t *testing.T) {
-	faulttest.RunVirtual(t, func(*testing.T) faulttest.Connect {
-		s := new(memory.Store)
-		return func(_ *testing.T, in *faulttest.Injector) driver.Backend {
-			b := faulttest.InProcess(memory.New(s), in)
-			var asked sync.Map
-			return &backendtest.Faulty{Backend: b, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-				if _, again := asked.LoadOrStore(c.ID, true); !again && !c.Queue && !c.Downgrade {
-					deadline, _ := ctx.Deadline()
-					time.Sleep(time.Until(deadline) / 3 * 2)
-					return driver.Grant{}, &driver.HeldError{Left: -1}
-				}
-				return b.Acquire(ctx, c)
-			}}
+	runWithFirstAttempts(t, func(ctx context.Context, b driver.Backend, c driver.Claim) (driver.Grant, error) {
+		if !c.Queue && !c.Downgrade {
+			deadline, _ := ctx.Deadline()
+			time.Sleep(time.Until(deadline) / 3 * 2)
+			return driver.Grant{}, &driver.HeldError{Left: -1}
 		}
+		return b.Acquire(ctx, c)
 	})
 }
