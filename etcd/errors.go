@@ -64,12 +64,24 @@ func connectionClosed(err error) bool {
 	return status.Code(err) == codes.Unavailable && slices.ContainsFunc([]string{"error reading from server", "transport is closing", "desc = write "}, says)
 }
 
-// refused adds to err that nothing was done, because the call has sent nothing that could take effect.
+// refused adds to err that nothing was done.
 func refused(err error) error {
-	if driver.Final(err) || errors.Is(err, driver.ErrRefused) {
+	if saysNothingWasDone(err) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", driver.ErrRefused, err)
+}
+
+// notSent is like [refused], but the CLI does not take its result for a sign of life.
+func notSent(err error) error {
+	if saysNothingWasDone(err) {
 		return err
 	}
 	return retry.NotSent(err)
+}
+
+func saysNothingWasDone(err error) bool {
+	return driver.Final(err) || errors.Is(err, driver.ErrRefused)
 }
 
 // badCertificate reports whether one side has rejected the certificate of the other. gRPC

@@ -141,7 +141,7 @@ func TestAnAcquireThatWroteNothingIsRefused(t *testing.T) {
 }
 
 // The CLI takes etcd's own refusal for a sign of life, and then waits for a whole TTL.
-func TestOnlyARefusalThatEtcdDidNotGiveIsMarkedAsNotSent(t *testing.T) {
+func TestAFailedReadIsMarkedAsNotSentUnlessEtcdRefusedIt(t *testing.T) {
 	readFails := func(failure error, want bool) func(r, _ *rig) {
 		return func(r, _ *rig) {
 			r.failRequests(failure)
@@ -156,6 +156,20 @@ func TestOnlyARefusalThatEtcdDidNotGiveIsMarkedAsNotSent(t *testing.T) {
 		"no leader":           readFails(rpctypes.ErrGRPCNoLeader, true),
 		"a new leader":        readFails(rpctypes.ErrGRPCLeaderChanged, true),
 		"a busy server":       readFails(rpctypes.ErrGRPCRequestTooManyRequests, false),
+	})
+}
+
+// This refusal lets a command that starts during a restart of etcd wait for a TTL, and not only for 6 s.
+func TestAFailedVersionCheckIsNotMarkedAsNotSent(t *testing.T) {
+	cases(t, map[string]func(r, o *rig){
+		"a closed port": func(r, _ *rig) {
+			closedPort := &dialError{status.Error(codes.Unavailable, "connection refused")}
+			r.intercept(func(context.Context, any, any, func() error) error { return closedPort })
+			_, err := r.Acquire(r.t.Context(), r.try("k"))
+			if !errors.Is(err, driver.ErrRefused) || errors.Is(err, retry.ErrNotSent) {
+				r.t.Errorf("got %v, want a refusal that does not match ErrNotSent", err)
+			}
+		},
 	})
 }
 

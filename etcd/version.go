@@ -33,7 +33,7 @@ func (b *backend) checkVersion(ctx context.Context) error {
 	})
 	switch {
 	case err != nil:
-		return refused(err)
+		return refused(err) // not notSent, so that a command that starts during a restart of etcd waits for it
 	case flaw(version) != "":
 		return fmt.Errorf("%w: etcd %s %s, so two clients could hold the same lock: upgrade to 3.5.23, 3.6.5 or later", driver.ErrUnsupported, version, flaw(version))
 	}
