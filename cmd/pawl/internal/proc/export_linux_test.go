@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// ListProcesses returns the live processes of the system.
+var ListProcesses = listProcesses
+
 // SignalProcess signals one process, as Stop does.
 func (t *Tree) SignalProcess(p Process, s syscall.Signal) { t.signal(p, s) }
 

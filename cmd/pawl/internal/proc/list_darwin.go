@@ -28,3 +28,9 @@ func listProcesses() ([]Process, error) {
 	}
 	return all, nil
 }
+
+// isZombie reports whether pid has exited, and its parent has not reaped it.
+func isZombie(pid int) bool {
+	info, err := unix.SysctlKinfoProc("kern.proc.pid", pid)
+	return err == nil && info.Proc.P_stat == stateZombie
+}

@@ -5,3 +5,5 @@ package proc
 import "errors"
 
 func listProcesses() ([]Process, error) { return nil, errors.ErrUnsupported }
+
+func isZombie(int) bool { return false }

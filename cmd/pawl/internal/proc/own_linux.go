@@ -26,7 +26,7 @@ func (t *Tree) ownChildren() (pids []int) {
 		_, number, _ := bytes.Cut(info, []byte("\nPid:\t"))
 		number, _, _ = bytes.Cut(number, []byte("\n"))
 		pid, _ := strconv.Atoi(string(number))
-		if pid > 0 && unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) == nil {
+		if pid > 0 && unix.Waitid(unix.P_PID, pid, nil, peek, nil) == nil {
 			pids = append(pids, pid)
 		}
 	}

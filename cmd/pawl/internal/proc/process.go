@@ -6,8 +6,8 @@ import "slices"
 
 // A Process is one of a [Tree].
 type Process struct {
-	PID  int
-	Name string // of its executable, as the kernel has it; foreign text
+	PID  int    // negative for a whole process group, whose members the system does not list
+	Name string // of its executable, as the kernel has it; foreign text. Empty if the system hides the process
 
 	started uint64 // with PID, tells it from a later process of the same number
 	parent  int    // 0 where that can't be told

@@ -1,0 +1,68 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
+)
+
+func TestAScriptThatDiesDuringTheWaitGetsNoLock(t *testing.T) {
+	t.Parallel()
+	url, file := fileURL(t), filepath.Join(t.TempDir(), "handle")
+	ask(t, url, "acquire", "k", "--ttl", "1h", "--handle-file", file)
+	script := exec.Command("sleep", "600")
+	if err := script.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer script.Wait() // only at the end, so that the script stays a zombie
+	defer script.Process.Kill()
+	pid := strconv.Itoa(script.Process.Pid)
+	waiter := startPawl(t, url, "acquire", "k", "--ttl", "1h", "--for-pid", pid)
+	awaitWaiter(t, url, "k")
+
+	_ = script.Process.Kill()
+	polltest.Until(t, "the end of the script", func() bool { return !alive(pid) })
+	ask(t, url, "release", "k", "--handle-file", file)
+
+	if ws := waiter.wait(); ws.ExitStatus() != exitInternal || !strings.Contains(waiter.stderr.String(), "process "+pid+" has exited") {
+		t.Errorf("got wait status %#x, want exit status %d and the reason", ws, exitInternal)
+	}
+	if isHeld(t, url, "k") {
+		t.Error("got a held lock, want it released")
+	}
+}
+
+func TestTheKeeperGetsAPasswordThatCanBeReadOnlyOnce(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--requirepass", "sesame"}})
+	for _, test := range []struct{ name, script string }{
+		{"pipe on standard input", `echo sesame | acquire /dev/stdin`},
+		{"file on standard input", `acquire /dev/stdin <password`},
+		{"link to standard input", `ln -s /dev/stdin link; acquire link <password`},
+		{"file on another descriptor", `acquire /dev/fd/3 3<password`},
+		{"descriptor in /proc", `acquire /proc/self/fd/7 7<password`},
+		{"process substitution", `acquire <(echo sesame)`},
+		{"named pipe", `mkfifo pipe; echo sesame >pipe & acquire pipe`},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+			cmd := exec.Command("bash", "-c", `acquire() { pawl acquire "$0" --ttl 1h --for-pid $$ --password-file "$1"; }; `+test.script+"; exit", test.name)
+			cmd.Dir = t.TempDir()
+			if err := os.WriteFile(filepath.Join(cmd.Dir, "password"), []byte("sesame\n"), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if ws := startCommand(t, "redis://"+server.Addr, cmd).wait(); ws != 0 {
+				t.Fatalf("got wait status %#x, want 0", ws)
+			}
+			polltest.Until(t, "the keeper's release", func() bool {
+				return strings.Contains(shownBy("redis://:sesame@"+server.Addr, test.name), " is free")
+			})
+		})
+	}
+}

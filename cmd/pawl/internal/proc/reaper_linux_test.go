@@ -1,0 +1,60 @@
+package proc_test
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"testing"
+
+	"github.com/pawlock/pawl/internal/testkit/polltest"
+)
+
+// startEarlierChild starts a child as a shell does before it executes pawl: without package os/exec.
+func startEarlierChild(t *testing.T, script string, args ...string) (pid int) {
+	t.Helper()
+	pid, err := syscall.ForkExec("/bin/sh", append([]string{"sh", "-c", script, "sh"}, args...), &syscall.ProcAttr{
+		Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Setpgid: true},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = syscall.Kill(-pid, syscall.SIGKILL)
+		for {
+			if _, err := syscall.Wait4(-pid, nil, 0, nil); err != nil {
+				return
+			}
+		}
+	})
+	return pid
+}
+
+func TestAnEarlierChildIsNeitherStoppedNorAwaited(t *testing.T) {
+	logger := strconv.Itoa(startEarlierChild(t, "exec sleep 1000"))
+	tree := start(t, false, "sleep 1000 & exit 0")
+	tree.Exit()
+	if left := tree.Processes(); len(left) != 1 || tree.Empty() {
+		t.Fatalf("got the processes %v, want only the one that the command has left", left)
+	}
+
+	tree.Stop(syscall.SIGTERM, nil)
+	if !alive(logger) {
+		t.Error("the earlier child was stopped")
+	}
+}
+
+func TestTheOrphanOfAnEarlierChildIsNoPartOfTheTree(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "pid")
+	launcher := startEarlierChild(t, `sleep 1000 & echo $! >"$1"; wait`, file)
+	polltest.Until(t, "the launcher's child", func() bool { return len(lines(t, file)) == 1 })
+	tree := start(t, false, "exit 0")
+	tree.Exit()
+
+	_ = syscall.Kill(launcher, syscall.SIGKILL)
+	polltest.Until(t, "the end of the launcher", func() bool { return !alive(strconv.Itoa(launcher)) })
+	if left := tree.Processes(); len(left) > 0 {
+		t.Errorf("got the processes %v, want none", left)
+	}
+	polltest.Until(t, "an empty tree", tree.Empty)
+}
