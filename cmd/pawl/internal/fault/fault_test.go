@@ -1,12 +1,17 @@
 package fault
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
+	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/sqlcheck"
 )
 
 func TestOnlyAStoreThatDoesNotRespondIsUnreachable(t *testing.T) {
@@ -26,5 +31,13 @@ func TestOnlyAStoreThatDoesNotRespondIsUnreachable(t *testing.T) {
 				t.Errorf("got cannot %s, want cannot %s", got, test.want)
 			}
 		})
+	}
+}
+
+func TestAdviceAboutACertificateSurvivesAnotherHostThatIsDown(t *testing.T) {
+	down := &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+	err := &sqlcheck.HostNameError{Parameter: "sslrootcert", Err: errors.Join(errors.New("another name"), down)}
+	if got := Reason(err); !strings.Contains(got, "add sslrootcert=FILE") {
+		t.Errorf("got %q, want the advice", got)
 	}
 }
