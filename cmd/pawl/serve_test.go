@@ -69,6 +69,46 @@ func TestTheServerIsClosedToTheNetworkUnlessItHasUsers(t *testing.T) {
 	}
 }
 
+func TestTheServerWarnsOfAnEmptyFlagThatTurnsProtectionOff(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ name, flags, want string }{
+		{"no flags", "", ""},
+		{"users", "--users=", "--users"},
+		{"a proxy's header", "--user-header=", "--user-header"},
+		{"both TLS files", "--tls-cert= --tls-key=", "--tls-cert"},
+		{"only the TLS key", "--tls-key=", "--tls-key"},
+		{"hosts with users", "--user-header=X-User --hosts=", "--hosts"},
+		{"hosts without users allow only this machine", "--hosts=", ""},
+		{"operators make all users read-only", "--user-header=X-User --operators=", ""},
+		{"flags with values", "--user-header=X-User --hosts=locks.example.com", ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			r, _ := startServer(t, fileURL(t), strings.Fields(c.flags)...)
+			if got := emptyFlagsIn(r.stderr.String()); got != c.want {
+				t.Errorf("got warnings about %q, want %q", got, c.want)
+			}
+		})
+	}
+
+	t.Run("the address, even with --quiet", func(t *testing.T) {
+		missing := filepath.Join(t.TempDir(), "users") // so the server exits before it listens
+		r := startPawl(t, fileURL(t), "serve", "--quiet", "--listen=", "--users", missing)
+		r.wait()
+		if got := emptyFlagsIn(r.stderr.String()); got != "--listen" {
+			t.Errorf("got warnings about %q, want --listen", got)
+		}
+	})
+}
+
+// emptyFlagsIn returns the flags that log warns about.
+func emptyFlagsIn(log string) string {
+	var flags []string
+	for _, match := range regexp.MustCompile(`warning: (\S+) is empty`).FindAllStringSubmatch(log, -1) {
+		flags = append(flags, match[1])
+	}
+	return strings.Join(flags, " ")
+}
+
 func TestTheServerKnowsItsUsers(t *testing.T) {
 	t.Parallel()
 	const password, token = "correct horse", "0123456789abcdef0123"
