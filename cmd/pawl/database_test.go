@@ -4,6 +4,7 @@ import (
 	"database/sql"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -79,6 +80,25 @@ func TestABinaryLogOfStatementsCausesOneWarning(t *testing.T) {
 			code := run.wait().ExitStatus()
 			if got := strings.Count(run.stderr.String(), "binlog_format is STATEMENT"); code != 0 || got != test.warnings {
 				t.Errorf("got exit %d and %d warnings, want 0 and %d", code, got, test.warnings)
+			}
+		})
+	}
+}
+
+func TestALibraryWarningFollowsTheLogFormat(t *testing.T) {
+	t.Parallel()
+	addr := testserver.StartMariaDB(t, "--log-bin=changes", "--server-id=1", "--binlog-format=STATEMENT").Addr
+	createTables(t, sqlstore.MySQL, "mysql", "root@tcp("+addr+")/test")
+
+	for format, want := range map[string]string{
+		"text": `^pawl: warning: binlog_format is STATEMENT.*\n$`,
+		"json": `^{"schema":"pawl/v1","time":"[^"]+","message":"warning: binlog_format is STATEMENT[^"]*"}\n$`,
+	} {
+		t.Run(format, func(t *testing.T) {
+			run := startCommand(t, "mysql://root@"+addr+"/test", exec.Command("pawl", "run", "-q", "--log-format", format, "k", "--", "true"))
+			run.wait()
+			if got := run.stderr.String(); !regexp.MustCompile(want).MatchString(got) {
+				t.Errorf("got %q, want a match of %s", got, want)
 			}
 		})
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -59,6 +60,17 @@ func TestPanicIsAnInternalError(t *testing.T) {
 	}
 	if !strings.Contains(text.String(), "pawl: internal error: written to\n") {
 		t.Errorf("got %q on standard error, want the panic told", text.String())
+	}
+}
+
+func TestAnInternalErrorFollowsTheLogFormat(t *testing.T) {
+	var text strings.Builder
+	p := &program{out: panicWriter{}, err: &text}
+	p.execute([]string{"version", "--log-format", "json"})
+
+	var line struct{ Message string }
+	if err := json.Unmarshal([]byte(text.String()), &line); err != nil || !strings.HasPrefix(line.Message, "internal error: written to") {
+		t.Errorf("got %q, want the panic in one JSON message", text.String())
 	}
 }
 

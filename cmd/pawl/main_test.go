@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	os.Setenv("GORACE", quickEnd)
 	testscript.Main(tests{m}, map[string]func(){
 		"pawl": func() { // on a busy machine, too, it completes the names of locks
-			os.Exit((&program{out: os.Stdout, err: os.Stderr, completionTime: hung, passwordTime: hung, outputTime: hung}).execute(os.Args[1:]))
+			(&program{out: os.Stdout, err: os.Stderr, completionTime: hung, passwordTime: hung, outputTime: hung}).main()
 		},
 		"impatient-pawl": func() {
 			os.Exit((&program{out: os.Stdout, err: os.Stderr, passwordTime: time.Millisecond}).execute(os.Args[1:]))
