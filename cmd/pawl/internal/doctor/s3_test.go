@@ -68,6 +68,21 @@ func TestS3NamesEachMissingAction(t *testing.T) {
 	}
 }
 
+func TestS3NamesAnEncryptionPolicyAsACauseOfADeniedWrite(t *testing.T) {
+	t.Parallel()
+	r := examine(t, serveS3(t, func(w http.ResponseWriter, r *http.Request, bucket *s3test.Server) {
+		if r.Method == "PUT" && r.Header.Get("X-Amz-Server-Side-Encryption") == "" {
+			s3test.Fail(w, http.StatusForbidden, "AccessDenied")
+			return
+		}
+		bucket.ServeHTTP(w, r)
+	}))
+
+	if f := of(r, "S3-RIGHTS"); f.Status != doctor.Fail || !strings.Contains(f.Do, "encryption header") {
+		t.Errorf("got %+v, want a failure whose advice names the encryption header", f)
+	}
+}
+
 func TestS3ThatIgnoresACondition(t *testing.T) {
 	t.Parallel()
 	r := examine(t, serveS3(t, func(w http.ResponseWriter, r *http.Request, bucket *s3test.Server) {
