@@ -36,6 +36,10 @@ class Hosts(unittest.TestCase):
                 with value as lease:
                     self.assertRaisesRegex(TypeError, "detach", pickle.dumps, lease)
 
+    def test_pickling_has_advice_for_libraries_that_also_pickle_globals(self):
+        with MemoryClient() as client:
+            self.assertRaisesRegex(TypeError, "joblib or Dask, create it inside", pickle.dumps, client)
+
     def test_only_a_job_of_an_rq_worker_with_pid_1_warns_of_zombies(self):
         job = {"RQ_JOB_ID": "42"}
         for environment, parent, want in [(job, 1, True), (job, 7, False), ({}, 1, False)]:
