@@ -5,7 +5,6 @@ gevent and eventlet wrap only their own sockets in TLS, so TLS goes through memo
 """
 
 import io
-import os
 import re
 import socket
 import ssl
@@ -16,6 +15,9 @@ from types import ModuleType
 from typing import Any, TypeVar, cast
 
 from .. import _signals
+
+if sys.platform != "win32":
+    import posix
 
 IDLE_FOR = 2.0  # So short that a retry soon gets a new connection if the old ones have died in silence.
 MAX_ANSWER = 1 << 20
@@ -172,11 +174,10 @@ def _plain_answer(data: bytes) -> tuple[int, bytes] | None:
 
 
 def _file_of(connected: socket.socket) -> tuple[int, int] | None:
-    if sys.platform == "win32":  # The number of a socket may be that of an unrelated file.
-        return None
-    with _signals.Suppress(OSError):  # It is closed.
-        stat = os.fstat(connected.fileno())
-        return stat.st_dev, stat.st_ino
+    if sys.platform != "win32":  # On Windows, the number of a socket may be that of an unrelated file.
+        with _signals.Suppress(OSError):  # It is closed.
+            stat = posix.fstat(connected.fileno())  # pyfakefs replaces os.fstat.
+            return stat.st_dev, stat.st_ino
     return None
 
 
