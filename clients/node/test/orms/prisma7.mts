@@ -1,6 +1,6 @@
-// Fences a Prisma transaction. test/clients runs this file, and checks its types.
+// Fences a Prisma 7 transaction. test/clients runs this file, and checks its types.
 //
-//   prisma.mts POSTGRES, with an empty database
+//   prisma7.mts POSTGRES, with an empty database
 import { PrismaPg } from "@prisma/adapter-pg";
 
 import { check } from "./check.mts";
