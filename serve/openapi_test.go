@@ -1,12 +1,14 @@
 package serve
 
 import (
+	"fmt"
 	"log/slog"
 	"maps"
 	"regexp"
 	"slices"
 	"testing"
 
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -29,5 +31,22 @@ func TestThePathsAreDescribed(t *testing.T) {
 	slices.Sort(got)
 	if !slices.Equal(got, want) {
 		t.Errorf("got the paths %v, want %v", got, want)
+	}
+}
+
+func TestTheDescriptionHasTheLimitsAndTheEvents(t *testing.T) {
+	for name, want := range map[string]string{
+		"shortest TTL":       fmt.Sprintf(`ttl_ms: .* rejects less than %d,`, minTTL.Milliseconds()),
+		"longest label":      fmt.Sprintf(`label: .* at most %d bytes`, driver.MaxLabel),
+		"locks event":        "A\\s+`locks` event",
+		"problem event":      "A\\s+`problem` event",
+		"same event":         "A\\s+`same` event",
+		"Terraform's errors": `exceptions are Terraform's 423 and 409`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			if !regexp.MustCompile(want).Match(openAPI) {
+				t.Errorf("got no match of %s in openapi.yaml, want one", want)
+			}
+		})
 	}
 }
