@@ -174,6 +174,32 @@ func TestPipelineMayUseTheTerminal(t *testing.T) {
 	}
 }
 
+// A pager in the same pipeline may have changed the terminal before pawl saved its settings. Here
+// the command undoes that change for the pager, and then dies of SIGPIPE.
+func TestTerminalIsRestoredUnlessAPagerHasDoneSo(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name                  string
+		shell, pager, command string // each changes the terminal
+	}{
+		{"a pager quits", "true", "stty -icanon -echo", "stty icanon echo"},
+		{"a password prompt in the pipeline ends", "true", "stty -echo", "stty echo"},
+		{"the command's password prompt is killed", "true", "true", "stty -echo"},
+		{"an editor is killed in a shell without echo", "stty -echo", "true", "stty raw"},
+		{"an editor is killed under a menu", "stty -icanon", "true", "stty raw -echo"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			c := startTerminal(t, "bash", "-c", fmt.Sprintf(`%s; stty -g >before; %s
+				pawl run k -- sh -c '%s; kill -PIPE $$'
+				stty -g >after; cmp before after`, tt.shell, tt.pager, tt.command))
+			if ws := c.wait(); ws != 0 {
+				t.Errorf("got wait status %#x of cmp, want the same settings as before", ws)
+			}
+		})
+	}
+}
+
 func TestShellUnderALockHasJobControl(t *testing.T) {
 	t.Parallel()
 	c := startTerminal(t, "pawl", "run", "k", "--", "bash", "--norc", "-i")

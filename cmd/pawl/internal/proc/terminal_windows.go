@@ -16,5 +16,24 @@ func SaveTerminal() (restore func()) {
 	if windows.GetConsoleMode(windows.Stdin, &mode) != nil {
 		return func() {}
 	}
-	return func() { _ = windows.SetConsoleMode(windows.Stdin, mode) }
+	return func() { restoreMode(mode) }
+}
+
+// restoreMode gives the console the saved mode, unless that may belong to a pager in the same
+// pipeline. See restoreSettings in terminal.go.
+func restoreMode(saved uint32) {
+	var current uint32
+	if windows.GetConsoleMode(windows.Stdin, &current) != nil || current == saved {
+		return
+	}
+	if cooked(current) && !cooked(saved) {
+		return
+	}
+	_ = windows.SetConsoleMode(windows.Stdin, saved)
+}
+
+// cooked reports whether a console reads whole lines, and shows what you type.
+func cooked(mode uint32) bool {
+	const flags = windows.ENABLE_LINE_INPUT | windows.ENABLE_ECHO_INPUT
+	return mode&flags == flags
 }
