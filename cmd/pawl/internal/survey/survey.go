@@ -69,14 +69,22 @@ func (s Survey) countWaiters(holders []pawl.Holder) (map[string]int, error) {
 		if _, ok := waiting[h.Key]; ok {
 			continue
 		}
-		err := look(func(ctx context.Context) error {
-			state, err := s.Backend.Inspect(ctx, h.Key, 1)
-			waiting[h.Key] = state.Waiting
-			return err
-		})
+		n, err := s.waitersOf(h.Key)
 		if err != nil {
 			return nil, StoreError{err}
 		}
+		waiting[h.Key] = n
 	}
 	return waiting, nil
+}
+
+// waitersOf returns how many wait for key. Each call has its own timeout, because many round trips
+// to a distant store add up to more than one timeout.
+func (s Survey) waitersOf(key string) (waiting int, err error) {
+	err = look(func(ctx context.Context) error {
+		state, err := s.Backend.Inspect(ctx, key, 1)
+		waiting = state.Waiting
+		return err
+	})
+	return waiting, err
 }

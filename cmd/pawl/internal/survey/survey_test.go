@@ -3,13 +3,16 @@ package survey
 import (
 	"context"
 	"encoding/json"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
 )
@@ -66,6 +69,44 @@ func TestWatchTellsEachChangeOnceAndEscapesIt(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})
+}
+
+// The round trips for all locks add up to more than the timeout of one request.
+func TestADistantStoreWithManyLocksIsSurveyed(t *testing.T) {
+	const locks = 80
+	for name, survey := range map[string]func(Survey) error{
+		"ls by waiters": func(s Survey) error { return s.List(Query{Order: "waiters", Limit: locks}) },
+		"watch": func(s Survey) error {
+			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+			defer cancel()
+			return s.Watch([]string{""}, time.Minute, false, ctx.Done())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				near := memory.New(nil)
+				for i := range locks {
+					hold(t, near, "job/"+strconv.Itoa(i))
+				}
+				distant := &backendtest.Faulty{Backend: near, Before: func(ctx context.Context, _ backendtest.Op) error {
+					time.Sleep(90 * time.Millisecond)
+					return ctx.Err()
+				}}
+
+				var out strings.Builder
+				if err := survey(Survey{Backend: distant, Out: &out}); err != nil {
+					t.Fatal(err)
+				}
+				shown := map[string]bool{}
+				for _, key := range regexp.MustCompile(`job/\d+`).FindAllString(out.String(), -1) {
+					shown[key] = true
+				}
+				if len(shown) != locks {
+					t.Errorf("got %d locks, want %d", len(shown), locks)
+				}
+			})
+		})
+	}
 }
 
 func TestTablesFitTheTerminal(t *testing.T) {
