@@ -1,13 +1,18 @@
 package serve_test
 
 import (
+	"context"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/internal/workers"
 	"github.com/pawlock/pawl/memory"
+	"github.com/pawlock/pawl/serve"
 )
 
 // The scan sees the lease of a dead process end. A lock that was released is no loss, and
@@ -61,4 +66,84 @@ func TestASearchFindsALockAmongVeryMany(t *testing.T) {
 			t.Errorf("got %v, want deploy/prod alone", o)
 		}
 	})
+}
+
+func TestTheListRecoversSoonAfterAStall(t *testing.T) {
+	for _, tt := range []struct {
+		name          string
+		before, stall time.Duration // how long the list was viewed before the stall, and its length
+	}{
+		{"a pass is slow", 3500 * time.Millisecond, 4 * time.Second},
+		{"a pass times out", 3500 * time.Millisecond, 7 * time.Second},
+		{"the first pass times out", 0, 6 * time.Second},
+		{"a pass times out and the next is slow", 3500 * time.Millisecond, 12 * time.Second},
+		{"many passes time out", 3500 * time.Millisecond, time.Minute},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				start := time.Now().Add(tt.before)
+				end := start.Add(tt.stall)
+				store := memory.New(nil)
+				h := newHandler(t, &backendtest.Faulty{Backend: store, Before: func(ctx context.Context, _ backendtest.Op) error {
+					if !time.Now().Before(start) {
+						workers.Sleep(ctx, time.Until(end))
+					}
+					return ctx.Err()
+				}}, nil)
+
+				viewUntil(t, h, end.Add(time.Second/2))
+				want(t, 200, newHandler(t, store, nil), "POST", "/v1/acquire", object{"key": "k"})
+				viewUntil(t, h, end.Add(2*time.Second))
+
+				if got := want(t, 200, h, "GET", "/v1/locks", nil); len(got["locks"].([]any)) != 1 {
+					t.Errorf("got %v, want the lock that was acquired after the stall", got)
+				}
+			})
+		})
+	}
+}
+
+// The second pass shows that the first was not slowed by a stall.
+func TestAStoreThatIsCostlyToListGetsLongPauses(t *testing.T) {
+	for _, tt := range []struct {
+		name string
+		cost time.Duration
+		want []int // the seconds at which the passes start
+	}{
+		{"the passes are slow", 2 * time.Second, []int{0, 3, 25, 47, 69}},
+		{"the passes time out", time.Hour, []int{0, 6, 61}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				start := time.Now()
+				passes := make(chan int, 100)
+				h := newHandler(t, &backendtest.Faulty{Backend: memory.New(nil), Before: func(ctx context.Context, op backendtest.Op) error {
+					if op == backendtest.List {
+						passes <- int(time.Since(start).Seconds())
+						workers.Sleep(ctx, tt.cost)
+					}
+					return ctx.Err()
+				}}, nil)
+
+				viewUntil(t, h, start.Add(80*time.Second))
+
+				var got []int
+				for len(passes) > 0 {
+					got = append(got, <-passes)
+				}
+				if !slices.Equal(got, tt.want) {
+					t.Errorf("got passes at %v s, want %v", got, tt.want)
+				}
+			})
+		})
+	}
+}
+
+// viewUntil keeps the scan running, as an open dashboard does.
+func viewUntil(t *testing.T, h *serve.Handler, end time.Time) {
+	t.Helper()
+	for time.Now().Before(end) {
+		do(t, h, request("GET", "/v1/locks", nil))
+		time.Sleep(100 * time.Millisecond)
+	}
 }
