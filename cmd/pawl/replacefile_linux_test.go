@@ -16,11 +16,16 @@ func TestACharacterDeviceGetsTheTextAndKeepsItsMode(t *testing.T) {
 	c := startTerminal(t, "bash", "-c", `chmod 660 "$(tty)"
 		pawl run --metrics-file "$(tty)" a -- true
 		pawl acquire b --handle-file "$(tty)"
-		stat -c 'it is a %F with mode %a.' "$(tty)"`)
-	c.see(`pawl_run_exit_code{lock="a"} 0`)
-	c.see("pawl1.")
-	c.see("it is a character special file with mode 660.")
+		stat -c 'it is a %F with mode %a.' "$(tty)"
+		echo all done`)
+	c.see("all done")
 	c.wait()
+
+	for _, want := range []string{`pawl_run_exit_code{lock="a"} 0`, "pawl1.", "character special file with mode 660."} {
+		if !strings.Contains(c.screen.String(), want) {
+			t.Errorf("got a screen without %q", want)
+		}
+	}
 }
 
 func TestOtherSpecialFilesAreRejectedAndKept(t *testing.T) {
