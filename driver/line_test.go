@@ -219,3 +219,42 @@ func (g *game) sound(holding []string) {
 		g.Fatalf("%v hold %d units of %d", holding, units, capacity)
 	}
 }
+
+// pawl serve takes the rest of a period from the age.
+func TestAnAgeCountsFromTheGrant(t *testing.T) {
+	var l driver.Line
+	at := func(d time.Duration) driver.Instant { return driver.Instant{Clock: time.Hour + d} }
+	a := driver.Claim{Key: "k", ID: "a", Weight: 1, Capacity: 1, TTL: time.Hour, Queue: true}
+	b := a
+	b.ID = "b"
+	l.Acquire(a, at(0))
+	l.Acquire(b, at(0))
+	l.Release(a, at(time.Minute))
+	l.Acquire(b, at(time.Minute))
+	if got := l.Inspect(1, at(time.Minute+time.Second)).Holders[0].Age; got != time.Second {
+		t.Errorf("got the age %v, want 1s", got)
+	}
+}
+
+func TestALateRenewalDoesNotUndoADetach(t *testing.T) {
+	var l driver.Line
+	old := driver.Claim{Key: "k", ID: "a", Weight: 1, Capacity: 1, TTL: time.Hour, Local: true}
+	old.Grant, _ = l.Acquire(old, driver.Instant{})
+	detached := old
+	detached.Persist, detached.Local = true, false
+	l.Renew(detached, driver.Instant{})
+	l.Renew(old, driver.Instant{})
+	if got := l.Entries[0].Claim; !got.Persist || got.Local {
+		t.Errorf("got Persist %v and Local %v, want true and false", got.Persist, got.Local)
+	}
+}
+
+func TestALineWithoutACounterRaisesAnOldProposal(t *testing.T) {
+	var l driver.Line
+	now := driver.Instant{Wall: time.Unix(1e9, 0)}
+	hourBehind := uint64(now.Wall.Add(-time.Hour).UnixMicro())
+	g, _ := l.Acquire(driver.Claim{Key: "k", ID: "a", Weight: 1, Capacity: 1, TTL: time.Hour, Floor: hourBehind}, now)
+	if want := uint64(now.Wall.Add(-time.Second).UnixMicro()); g.Token != want {
+		t.Errorf("got the token %d, want %d", g.Token, want)
+	}
+}
