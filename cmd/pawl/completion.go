@@ -56,7 +56,7 @@ The bash script needs bash 4.3 or later. macOS comes with bash 3.2, so use zsh t
 			if !ok {
 				return usage("unknown shell %s: choose one of %s", plain.Quote(args[0]), strings.Join(names, ", "))
 			}
-			return unprinted(generate(cmd.Root()))
+			return stdoutFailure(generate(cmd.Root()))
 		},
 	}
 }

@@ -12,9 +12,9 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
-	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -99,7 +99,7 @@ func (p *program) examine(o doctor.Options) (*doctor.Report, error) {
 	report, err := open.Examine(ctx, target, o)
 	if err != nil {
 		err = whyUnreachable(target, err)
-		return nil, fail(classify(err), "cannot %s %s: %s", fault.Cannot(err), target, plain.Text(fault.Reason(err)))
+		return nil, fail(classify(err), "cannot %s %s: %s", storeerror.FailureVerb(err), target, plain.Text(storeerror.Reason(err)))
 	}
 	return report, nil
 }
@@ -116,9 +116,9 @@ func whyUnreachable(target *storeurl.URL, err error) error {
 		return err
 	}
 	defer backend.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), fault.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), storeerror.FirstResponseTimeout)
 	defer cancel()
-	if _, why := backend.Inspect(ctx, "pawl-doctor", 1); why != nil && fault.Denied(why) {
+	if _, why := backend.Inspect(ctx, "pawl-doctor", 1); why != nil && storeerror.Denied(why) {
 		return why
 	}
 	return err
@@ -188,7 +188,7 @@ func (p *program) printReport(r *doctor.Report) error {
 		fmt.Fprintf(&b, "[%d] %s\n", i+1, plain.Text(why))
 	}
 	_, err := fmt.Fprint(p.out, b.String())
-	return unprinted(err)
+	return stdoutFailure(err)
 }
 
 // explain prints what there is to know of a check.
@@ -199,7 +199,7 @@ func (p *program) explain(id string) error {
 		return usage("--explain %s: no check has that ID%s. The IDs are %s", plain.Quote(id), plain.Suggestion(strings.ToUpper(id), ids), strings.Join(ids, ", "))
 	}
 	_, err := fmt.Fprintf(p.out, "%s: %s\n%s\n", c.ID, c.What, c.Text)
-	return unprinted(err)
+	return stdoutFailure(err)
 }
 
 func checkIDs() (ids []string) {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
-	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
 	"github.com/pawlock/pawl/cmd/pawl/internal/supervise"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/handle"
@@ -44,7 +44,7 @@ func TestErrorsOfAStoreHaveTheirCode(t *testing.T) {
 		if got := classify(test.err); got != test.code {
 			t.Errorf("classify(%v): got %d, want %d", test.err, got, test.code)
 		}
-		if got := fault.Reason(test.err); got != test.reason {
+		if got := storeerror.Reason(test.err); got != test.reason {
 			t.Errorf("reason(%v): got %q, want %q", test.err, got, test.reason)
 		}
 	}

@@ -38,7 +38,7 @@ func TestAScriptThatDiesDuringTheWaitGetsNoLock(t *testing.T) {
 	}
 }
 
-func TestTheKeeperGetsAPasswordThatCanBeReadOnlyOnce(t *testing.T) {
+func TestTheRenewerGetsAPasswordThatCanBeReadOnlyOnce(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--requirepass", "sesame"}})
 	for _, test := range []struct{ name, script string }{
@@ -60,7 +60,7 @@ func TestTheKeeperGetsAPasswordThatCanBeReadOnlyOnce(t *testing.T) {
 			if ws := startCommand(t, "redis://"+server.Addr, cmd).wait(); ws != 0 {
 				t.Fatalf("got wait status %#x, want 0", ws)
 			}
-			polltest.Until(t, "the keeper's release", func() bool {
+			polltest.Until(t, "the renewer's release", func() bool {
 				return strings.Contains(shownBy("redis://:sesame@"+server.Addr, test.name), " is free")
 			})
 		})

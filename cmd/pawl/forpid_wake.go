@@ -11,34 +11,34 @@ import (
 	"github.com/pawlock/pawl"
 )
 
-// Only Linux has abstract sockets, which leave no file behind. A keeper that can't be woken
+// Only Linux has abstract sockets, which leave no file behind. A renewer that can't be woken
 // notices a release at its next renewal.
-const canWakeKeeper = runtime.GOOS == "linux"
+const canWakeRenewer = runtime.GOOS == "linux"
 
-// wakeKeepers tells the keepers of hs on this machine, if any, to check their locks.
-func wakeKeepers(hs handles) {
-	if !canWakeKeeper {
+// wakeRenewers tells the renewers of hs on this machine, if any, to check their locks.
+func wakeRenewers(hs handles) {
+	if !canWakeRenewer {
 		return
 	}
 	for _, h := range hs {
-		conn, err := net.DialUnix("unixgram", nil, keeperAddress(h.Key, h.ID))
+		conn, err := net.DialUnix("unixgram", nil, renewerAddress(h.Key, h.ID))
 		if err != nil {
 			continue
 		}
-		_ = conn.SetDeadline(time.Now().Add(5 * time.Second)) // the queue of a stopped keeper may be full
+		_ = conn.SetDeadline(time.Now().Add(5 * time.Second)) // the queue of a stopped renewer may be full
 		_, _ = conn.Write([]byte{0})
 		_ = conn.Close()
 	}
 }
 
-// renewWhenWoken renews l in the background after each wakeKeepers, until this process exits.
+// renewWhenWoken renews l in the background after each wakeRenewers, until this process exits.
 // Any local user can write to the socket, so only the store's response may end the lease, and
 // the renewals are paced.
 func renewWhenWoken(l *pawl.Lease) {
-	if !canWakeKeeper {
+	if !canWakeRenewer {
 		return
 	}
-	conn, err := net.ListenUnixgram("unixgram", keeperAddress(l.Key(), l.ID()))
+	conn, err := net.ListenUnixgram("unixgram", renewerAddress(l.Key(), l.ID()))
 	if err != nil {
 		return
 	}
@@ -54,7 +54,7 @@ func renewWhenWoken(l *pawl.Lease) {
 	}()
 }
 
-// keeperAddress uses a hash, because the names of sockets are short and public.
-func keeperAddress(key, id string) *net.UnixAddr {
+// renewerAddress uses a hash, because the names of sockets are short and public.
+func renewerAddress(key, id string) *net.UnixAddr {
 	return &net.UnixAddr{Net: "unixgram", Name: fmt.Sprintf("@pawl-keeper-%x", sha256.Sum256([]byte(id+" "+key)))}
 }

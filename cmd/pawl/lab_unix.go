@@ -60,7 +60,7 @@ func (p *program) labListCommand() *cobra.Command {
 			for _, s := range lab.Scenarios() {
 				fmt.Fprintf(w, "%s\t%s\t%s\n", s.Name, s.Store, s.Title)
 			}
-			return unprinted(w.Flush())
+			return stdoutFailure(w.Flush())
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
@@ -173,7 +173,7 @@ func (p *program) showScenario(f *labFlags, reports []lab.Report) error {
 	if len(reports) > 1 {
 		fmt.Fprintln(p.out)
 	}
-	return unprinted(reports[len(reports)-1].Text(p.out, func(s string) string { return p.paint(p.out, bold, s) }))
+	return stdoutFailure(reports[len(reports)-1].Text(p.out, func(s string) string { return p.paint(p.out, bold, s) }))
 }
 
 // showScenarios prints and writes what is for all of the reports.

@@ -6,9 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/listing"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
-	"github.com/pawlock/pawl/cmd/pawl/internal/survey"
 )
 
 func (p *program) lsCommand() *cobra.Command {
@@ -44,7 +44,7 @@ takes an extra request per lock.`,
 				return err
 			}
 			defer s.Close()
-			q := survey.Query{Prefix: prefix, Order: order, Limit: limit, Waiting: waiting, Whole: cmd.Flags().Changed("sort")}
+			q := listing.Query{Prefix: prefix, Order: order, Limit: limit, Waiting: waiting, Whole: cmd.Flags().Changed("sort")}
 			if !asJSON {
 				return p.surveyed(s, p.survey(s).List(q))
 			}
@@ -62,8 +62,8 @@ takes an extra request per lock.`,
 	return cmd
 }
 
-func (p *program) survey(s *store) survey.Survey {
-	return survey.Survey{
+func (p *program) survey(s *store) listing.Survey {
+	return listing.Survey{
 		Backend: s.Backend, Name: s.name, Out: p.out, Style: p.style(), Say: p.say, Note: p.note,
 		LockName: func(stored string) string { return open.LockName(s.target, stored) },
 	}
@@ -71,8 +71,8 @@ func (p *program) survey(s *store) survey.Survey {
 
 // surveyed gives the error of a survey its exit code.
 func (p *program) surveyed(s *store, err error) error {
-	if of, ok := errors.AsType[survey.StoreError](err); ok {
-		return p.unseen(s, of.Err)
+	if of, ok := errors.AsType[listing.StoreError](err); ok {
+		return p.inspectFailure(s, of.Err)
 	}
-	return unprinted(err)
+	return stdoutFailure(err)
 }

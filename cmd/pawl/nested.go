@@ -6,8 +6,8 @@ import (
 	"os"
 
 	"github.com/pawlock/pawl"
-	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/ctxvalue"
@@ -52,7 +52,7 @@ func (p *program) refuseDeadlock(s *store, keys []string) error {
 			if outer.Lock != key {
 				continue
 			}
-			ctx, cancel := context.WithTimeout(context.Background(), fault.Patience)
+			ctx, cancel := context.WithTimeout(context.Background(), storeerror.FirstResponseTimeout)
 			h, err := find(ctx, s, key, outer.Holder)
 			cancel()
 			if err == nil && h != nil {

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -17,7 +17,7 @@ import (
 // looks fine. The hint never quotes the password or the user name.
 func (p *program) diagnosePassword(server *storeurl.URL) string {
 	if server.Password != "" {
-		if why := oddity(server.Password); why != "" {
+		if why := likelyPasswordMistake(server.Password); why != "" {
 			return "the password " + why + ": if that is a mistake, correct it where it is stored"
 		}
 		return ""
@@ -41,13 +41,13 @@ func (p *program) diagnosePassword(server *storeurl.URL) string {
 // one line, because a log or an alert may show only the last.
 func withHint(f *failure, hint string) string {
 	exit := fmt.Sprintf(" exit %d", f.code)
-	return strings.TrimSuffix(fault.WithoutAdvice(f.text), exit) + " Hint: " + hint + "." + exit
+	return strings.TrimSuffix(storeerror.WithoutAdvice(f.text), exit) + " Hint: " + hint + "." + exit
 }
 
 // withPackageHint is [withHint] for users of the Python and Node packages. They can't pass flags,
 // so Redis's general advice, which names flags, is replaced even if hint is empty.
 func withPackageHint(denial, hint string) string {
-	bare := fault.WithoutAdvice(denial)
+	bare := storeerror.WithoutAdvice(denial)
 	switch {
 	case hint != "":
 	case strings.Contains(denial, "NOAUTH"):
@@ -67,9 +67,9 @@ func userMayBePassword(server *storeurl.URL) bool {
 	return server.User != "" && server.Password == "" && open.StoreOf(server).Schemes[0].Name == "redis"
 }
 
-// oddity says what an editor or a file of variables may have done to a password. The password
+// likelyPasswordMistake says what an editor or a file of variables may have done to a password. The password
 // stays as it is, because it may be right.
-func oddity(password string) string {
+func likelyPasswordMistake(password string) string {
 	switch last := len(password) - 1; {
 	case strings.Contains(password, "\x00"):
 		return "has NUL bytes, and looks like UTF-16 instead of UTF-8"

@@ -42,7 +42,7 @@ func (p *program) printSQL(cmd *cobra.Command, migration func(fencesql.Dialect) 
 			return usage("--dialect: %v", err)
 		}
 		_, err = fmt.Fprint(p.out, migration(d))
-		return unprinted(err)
+		return stdoutFailure(err)
 	}
 	cmd.Flags().StringVar(&dialect, "dialect", "", "`kind` of database: postgres, mysql or sqlite")
 	return cmd

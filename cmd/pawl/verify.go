@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
-	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
+	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
 	"github.com/pawlock/pawl/cmd/pawl/internal/verify"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/wire"
@@ -70,20 +70,20 @@ failure may miss them all. Ctrl-C stops the test early and prints the results so
 			}
 			p.note("%s contend for locks on %s for %s", plain.Count(clients, "client", "clients"), s.name, plain.Duration(duration))
 			ctx := untilStopped()
-			again := func(lay func() *verify.Wire) (driver.Backend, error) { return s.again(ctx, lay) }
+			again := func(lay func() *verify.Wire) (driver.Backend, error) { return s.openForAnotherClient(ctx, lay) }
 			r, err := verify.Run(ctx, verify.Config{
 				Connect: again, Forgets: s.target.Get(open.StoreOf(s.target).Forgets) != "", Clients: clients, Duration: duration,
 			})
 			if err != nil {
-				return p.unseen(s, err)
+				return p.inspectFailure(s, err)
 			}
 			switch {
 			case len(r.Violations) > 0:
-			case !r.Telling():
-				return unjudged(s, r)
+			case !r.Conclusive():
+				return inconclusiveFailure(s, r)
 			case r.Silent != nil:
 				return fail(exitUnreachable, "cannot verify %s, which has stopped responding: %s. Until then, %s showed no violation", s.name,
-					plain.Text(fault.Reason(r.Silent)), plain.Count(r.Acquired, "lock", "locks"))
+					plain.Text(storeerror.Reason(r.Silent)), plain.Count(r.Acquired, "lock", "locks"))
 			}
 			if page != "" {
 				if err := page.write(r.Page(s.name)); err != nil {
@@ -108,8 +108,8 @@ failure may miss them all. Ctrl-C stops the test early and prints the results so
 	return cmd
 }
 
-// again returns the backend of another process that uses the same store.
-func (s *store) again(ctx context.Context, lay func() *verify.Wire) (driver.Backend, error) {
+// openForAnotherClient returns the backend of another process that uses the same store.
+func (s *store) openForAnotherClient(ctx context.Context, lay func() *verify.Wire) (driver.Backend, error) {
 	switch {
 	case s.target.Promises().Private:
 		return lay().Backend(shared{s.Backend}), nil
@@ -120,7 +120,7 @@ func (s *store) again(ctx context.Context, lay func() *verify.Wire) (driver.Back
 		}
 		return lay().Backend(b), nil
 	}
-	b, err := open.Over(s.target, func() *wire.Wire { return &lay().Net }).Open()
+	b, err := open.WithFaultyDialer(s.target, func() *wire.Wire { return &lay().Net }).Open()
 	if err != nil {
 		return nil, err
 	}
@@ -154,11 +154,11 @@ func untilStopped() context.Context {
 	return ctx
 }
 
-// unjudged says why there is nothing to judge.
-func unjudged(s *store, r *verify.Result) *failure {
+// inconclusiveFailure says why there is nothing to judge.
+func inconclusiveFailure(s *store, r *verify.Result) *failure {
 	code, why := exitUnreachable, "use a longer --duration"
 	if r.Trouble != nil {
-		why = "the last error is: " + plain.Text(fault.Reason(r.Trouble))
+		why = "the last error is: " + plain.Text(storeerror.Reason(r.Trouble))
 		if classify(r.Trouble) == exitDenied {
 			code = exitDenied
 		}
@@ -261,5 +261,5 @@ func (p *program) printVerdict(name string, clients int, r *verify.Result, page 
 		fmt.Fprintf(&b, "add --html FILE for a timeline of the holders\n")
 	}
 	_, err := p.out.Write(b.Bytes())
-	return unprinted(err)
+	return stdoutFailure(err)
 }

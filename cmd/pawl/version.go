@@ -51,7 +51,7 @@ func (p *program) printVersion() error {
 		details += ", build " + b
 	}
 	_, err := fmt.Fprintf(p.out, "pawl %s (%s)\n", version, details)
-	return unprinted(err)
+	return stdoutFailure(err)
 }
 
 // version is the version of pawl. The packages in clients and CHANGELOG.md have the same.

@@ -27,8 +27,8 @@ func (r *server) diy(name string) *diy {
 }
 
 // stand implements lane.
-func (c *diy) stand() Stand {
-	return Stand{Name: c.name, Role: Client, Believes: c.believes, Trouble: c.trouble}
+func (c *diy) stand() ActorState {
+	return ActorState{Name: c.name, Role: Client, Believes: c.believes, Trouble: c.trouble}
 }
 
 // lock takes the lock as the manual says, SET NX PX.

@@ -45,5 +45,5 @@ func (s *stage) etcd() place {
 	_, version, _ := strings.Cut(get("/version"), `"etcdserver":"`)
 	version, _, _ = strings.Cut(version, `"`)
 	s.report.Servers = append(s.report.Servers, fmt.Sprintf("etcd: etcd %s on %s", version, client))
-	return s.shelf("etcd", "etcd://"+client)
+	return s.inspectedStore("etcd", "etcd://"+client)
 }

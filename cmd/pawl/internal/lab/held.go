@@ -20,7 +20,7 @@ import (
 // one database, and the transaction that writes asks for the lock.
 func pausedHeld(s *stage) {
 	file := filepath.Join(s.directory(), "lab.db")
-	store := s.shelf("sqlite", "sqlite://"+file)
+	store := s.inspectedStore("sqlite", "sqlite://"+file)
 	s.report.Servers = append(s.report.Servers, "sqlite: one file that stores both the lock and the balance")
 	db, err := openLedger(store.url())
 	s.must("open "+file, err)
@@ -53,10 +53,10 @@ type ledger struct {
 }
 
 // stand implements lane.
-func (l *ledger) stand() Stand {
+func (l *ledger) stand() ActorState {
 	now, err := balance(l.s.ctx, l.db)
 	l.s.must("read the balance", err)
-	return Stand{Name: "account", Role: Resource, Value: fmt.Sprint(now)}
+	return ActorState{Name: "account", Role: Resource, Value: fmt.Sprint(now)}
 }
 
 func openLedger(url string) (*sql.DB, error) {

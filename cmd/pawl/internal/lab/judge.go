@@ -95,7 +95,7 @@ func lateWrite(kind Kind) func([]Event) Observation {
 func wrongRelease(events []Event) Observation {
 	for i, e := range events[min(1, len(events)):] {
 		for _, before := range events[i].All {
-			at := slices.IndexFunc(e.All, func(s Stand) bool { return s.Name == before.Name })
+			at := slices.IndexFunc(e.All, func(s ActorState) bool { return s.Name == before.Name })
 			if before.Holder == "" || before.Holder == e.Who || at < 0 || e.All[at].Holder != "" || !isClient(e.All, e.Who) {
 				continue
 			}
@@ -107,8 +107,8 @@ func wrongRelease(events []Event) Observation {
 	return Observation{}
 }
 
-func isClient(all []Stand, name string) bool {
-	return slices.ContainsFunc(all, func(s Stand) bool { return s.Name == name && s.Role == Client })
+func isClient(all []ActorState, name string) bool {
+	return slices.ContainsFunc(all, func(s ActorState) bool { return s.Name == name && s.Role == Client })
 }
 
 func heldForEver(events []Event) Observation {
@@ -117,7 +117,7 @@ func heldForEver(events []Event) Observation {
 	}
 	all := events[len(events)-1].All
 	for _, s := range all {
-		dead := func(c Stand) bool { return c.Name == s.Holder && c.Trouble == Dead }
+		dead := func(c ActorState) bool { return c.Name == s.Holder && c.Trouble == Dead }
 		if s.Forever && slices.ContainsFunc(all, dead) {
 			return Observation{HeldForEver, len(events) - 1, s.Holder + " is dead, and its lock has no TTL, so no other client can ever acquire it"}
 		}

@@ -12,13 +12,13 @@ import (
 func at(who string, kind Kind, believe, holder string, dead ...string) Event {
 	e := Event{Who: who, Kind: kind}
 	for _, name := range []string{"A", "B"} {
-		s := Stand{Name: name, Role: Client, Believes: slices.Contains([]string{name, "AB"}, believe)}
+		s := ActorState{Name: name, Role: Client, Believes: slices.Contains([]string{name, "AB"}, believe)}
 		if slices.Contains(dead, name) {
 			s.Trouble = Dead
 		}
 		e.All = append(e.All, s)
 	}
-	return Event{Who: e.Who, Kind: kind, All: append(e.All, Stand{Name: "redis", Role: Store, Holder: holder, Forever: len(dead) > 0})}
+	return Event{Who: e.Who, Kind: kind, All: append(e.All, ActorState{Name: "redis", Role: Store, Holder: holder, Forever: len(dead) > 0})}
 }
 
 func TestWhatGoesWrongIsFoundInTheRecord(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 // network.
 func TestThePageStandsAloneAndCarriesNothingOut(t *testing.T) {
 	const evil = `<script>alert("x")</script><img src=http://example.com/x>`
-	all := []Stand{{Name: evil, Role: Client, Believes: true}, {Name: "store", Role: Store, Holder: evil}, {Name: "account", Role: Resource, Value: evil}}
+	all := []ActorState{{Name: evil, Role: Client, Believes: true}, {Name: "store", Role: Store, Holder: evil}, {Name: "account", Role: Resource, Value: evil}}
 	r := Report{
 		Scenario: Scenario{Name: evil, Title: evil, Guarantee: evil, Predicted: []Anomaly{evil}},
 		Servers:  []string{evil}, Failure: evil,

@@ -149,7 +149,7 @@ func (p *picture) lane(i int, r Report) {
 }
 
 // look returns how one is drawn who stands so: the class of its bar, and what is in it.
-func look(s Stand) (class, text string) {
+func look(s ActorState) (class, text string) {
 	switch {
 	case s.Role == Resource:
 		return "value", s.Value

@@ -27,7 +27,7 @@ func (s *stage) anyPlace() place {
 	}
 	dir := s.directory()
 	s.report.Servers = append(s.report.Servers, "file: a directory, since there is no redis-server")
-	return s.shelf("file", "file://"+dir)
+	return s.inspectedStore("file", "file://"+dir)
 }
 
 // directory makes a directory that is removed at the end.
@@ -38,24 +38,24 @@ func (s *stage) directory() string {
 	return dir
 }
 
-// A shelf is a store of which pawl tells who has the lock.
-type shelf struct {
+// A inspectedStore is a store of which pawl tells who has the lock.
+type inspectedStore struct {
 	s       *stage
 	name    string
 	address string
 	asked   driver.Backend
 }
 
-func (s *stage) shelf(name, url string) *shelf {
-	f := &shelf{s: s, name: name, address: url}
+func (s *stage) inspectedStore(name, url string) *inspectedStore {
+	f := &inspectedStore{s: s, name: name, address: url}
 	f.asked = f.backend()
 	s.join(f)
 	return f
 }
 
-func (f *shelf) url() string { return f.address }
+func (f *inspectedStore) url() string { return f.address }
 
-func (f *shelf) backend() driver.Backend { return f.s.open(f.address) }
+func (f *inspectedStore) backend() driver.Backend { return f.s.open(f.address) }
 
 // open returns the backend of a URL, for as long as the scenario lasts.
 func (s *stage) open(url string) driver.Backend {
@@ -68,10 +68,10 @@ func (s *stage) open(url string) driver.Backend {
 }
 
 // stand implements lane.
-func (f *shelf) stand() Stand {
+func (f *inspectedStore) stand() ActorState {
 	state, err := f.asked.Inspect(f.s.ctx, lockName, 1)
 	f.s.must("ask "+f.name+" who has the lock", err)
-	stand := Stand{Name: f.name, Role: Store}
+	stand := ActorState{Name: f.name, Role: Store}
 	for _, h := range state.Holders {
 		if h.Held {
 			stand.Holder, stand.Forever = h.Label, h.Left < 0
@@ -80,4 +80,4 @@ func (f *shelf) stand() Stand {
 	return stand
 }
 
-func (f *shelf) free() bool { return f.stand().Holder == "" }
+func (f *inspectedStore) free() bool { return f.stand().Holder == "" }

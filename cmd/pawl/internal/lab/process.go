@@ -61,8 +61,8 @@ func (c *process) begin() {
 }
 
 // stand implements lane. A process that is stopped still believes the same as before.
-func (c *process) stand() Stand {
-	return Stand{Name: c.name, Role: Client, Believes: c.believes, Trouble: c.trouble}
+func (c *process) stand() ActorState {
+	return ActorState{Name: c.name, Role: Client, Believes: c.believes, Trouble: c.trouble}
 }
 
 // next waits for the next step, and writes it down. The first one starts the client.

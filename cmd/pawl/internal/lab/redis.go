@@ -112,8 +112,8 @@ func (r *server) version() string {
 }
 
 // stand implements lane: it asks the server who has the lock.
-func (r *server) stand() Stand {
-	stand := Stand{Name: r.name, Role: Store, Trouble: r.trouble}
+func (r *server) stand() ActorState {
+	stand := ActorState{Name: r.name, Role: Store, Trouble: r.trouble}
 	if r.trouble == Fine {
 		stand.Holder, stand.Forever = r.holder()
 	}

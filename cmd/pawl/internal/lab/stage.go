@@ -28,7 +28,7 @@ type stage struct {
 
 // A lane is one who takes part: it tells how it stands whenever something is written down.
 type lane interface {
-	stand() Stand
+	stand() ActorState
 }
 
 // An Event is a step of a scenario.
@@ -37,7 +37,7 @@ type Event struct {
 	Who  string        `json:"who"`  // did it, or had it happen
 	Kind Kind          `json:"kind"` // for those who judge it
 	Text string        `json:"text"` // in plain words, after Who
-	All  []Stand       `json:"all"`  // how all stood right after it, in an order that stays
+	All  []ActorState  `json:"all"`  // how all stood right after it, in an order that stays
 }
 
 // A Kind says what an event is to those who judge it.
@@ -54,8 +54,8 @@ const (
 	Fenced   Kind = "fenced"   // the resource refused a write
 )
 
-// A Stand is how one of those who take part stands at a moment.
-type Stand struct {
+// A ActorState is how one of those who take part stands at a moment.
+type ActorState struct {
 	Name string `json:"name"`
 	Role Role   `json:"role"`
 

@@ -95,7 +95,7 @@ func orNobody(s string) string {
 }
 
 // says returns what a store says of who holds the lock.
-func says(s Stand) string {
+func says(s ActorState) string {
 	if s.Trouble != Fine {
 		return string(s.Trouble)
 	}

@@ -29,7 +29,7 @@ func use(t *testing.T, raw string, change ...func(*storeurl.URL)) error {
 		return err
 	}
 	var wires []*wire.Wire
-	err = take(t, open.Over(target, func() *wire.Wire {
+	err = take(t, open.WithFaultyDialer(target, func() *wire.Wire {
 		w := new(wire.Wire)
 		w.Delay(wire.Replies, time.Millisecond)
 		wires = append(wires, w)

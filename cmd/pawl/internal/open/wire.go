@@ -5,9 +5,9 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Over returns u with its connections over a wire of lay, which can be made to fail. Each
+// WithFaultyDialer returns u with its connections over a wire of lay, which can be made to fail. Each
 // node of a quorum has its own wire. A store without a server has none.
-func Over(u *storeurl.URL, lay func() *wire.Wire) *storeurl.URL {
+func WithFaultyDialer(u *storeurl.URL, lay func() *wire.Wire) *storeurl.URL {
 	over := *u
 	if len(u.Nodes) == 0 {
 		over.Dial = lay().Dial
@@ -15,7 +15,7 @@ func Over(u *storeurl.URL, lay func() *wire.Wire) *storeurl.URL {
 	}
 	over.Nodes = nil
 	for _, n := range u.Nodes {
-		over.Nodes = append(over.Nodes, Over(n, lay))
+		over.Nodes = append(over.Nodes, WithFaultyDialer(n, lay))
 	}
 	return &over
 }

@@ -28,7 +28,7 @@ func TestEnsembles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := open.Look(t.Context(), target, time.Minute); !errors.Is(err, driver.ErrUnsupported) {
+	if err := open.DiagnoseConnection(t.Context(), target, time.Minute); !errors.Is(err, driver.ErrUnsupported) {
 		t.Errorf("a look at a server without TLS: got %v, want ErrUnsupported", err)
 	}
 	for _, root := range []string{"/guarded", "/guarded/new"} { // it may not read a node, or make one

@@ -118,7 +118,7 @@ func TestSlowAnswersDoNotStopTheCommand(t *testing.T) {
 				if !j.mayGoOn() {
 					t.Fatalf("answers take %v: got the command stopped with %v left", slow, time.Until(lease.Deadline()))
 				}
-				if got, want := j.notice()+lease.Margin(), timing.KillAfter+ttl/10; got < want {
+				if got, want := j.termLeadTime()+lease.Margin(), timing.KillAfter+ttl/10; got < want {
 					t.Fatalf("answers take %v: got TERM %v before the end in the store, want %v", slow, got, want)
 				}
 			}

@@ -94,7 +94,7 @@ func TestACommandThatOnLostHasStoppedIsNoSuccess(t *testing.T) {
 				j.leases, j.tree = &Locks{pawl.MultiLease{lease}, store, "mem://", pawl.DefaultTTL}, tree
 
 				store.Fail(errors.New("down"))
-				if got := fmt.Sprint(j.attend(false)); got != test.want || !tree.signalled {
+				if got := fmt.Sprint(j.superviseUntilExit(false)); got != test.want || !tree.signalled {
 					t.Errorf("got %s, want %s after the signal", got, test.want)
 				}
 				if told := strings.Contains(said.String(), `its work under "k" may be unfinished`); told != (test.want == lost) {

@@ -41,13 +41,13 @@ func Fit(ttl, killAfter time.Duration, chosen bool) (Timing, error) {
 	return t, nil
 }
 
-// notice returns how long before the end of the leases TERM is sent.
+// termLeadTime returns how long before the end of the leases TERM is sent.
 //
 // If the store responds slowly, package pawl moves a lease's deadline earlier, to give the work more
 // time to stop. KillAfter has the same purpose, and applying both in full would leave no time to
 // renew. This function therefore subtracts the extra time from KillAfter. Measured from the lock's
 // expiry in the store, TERM and KILL are still sent at least as early as with a fast store.
-func (t Timing) notice(leases ...*pawl.Lease) time.Duration {
+func (t Timing) termLeadTime(leases ...*pawl.Lease) time.Duration {
 	return max(t.KillAfter-t.early(leases...), t.Margin/10) // never 0, so that SIGTERM is sent while the lease is still valid
 }
 

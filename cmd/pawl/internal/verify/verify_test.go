@@ -168,7 +168,7 @@ func (b sluggish) Release(ctx context.Context, c driver.Claim) error {
 
 func TestARunGoesOnIfItsFirstLockIsLost(t *testing.T) {
 	r := play(t, 1, func(b driver.Backend) driver.Backend { return sluggish{b} })
-	if !r.Telling() || len(r.Violations) > 0 {
+	if !r.Conclusive() || len(r.Violations) > 0 {
 		t.Errorf("got %d grants and %v, want a sound run", r.Acquired, r.Violations)
 	}
 }
@@ -190,7 +190,7 @@ func (b drowsy) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, erro
 
 func TestARunBeginsAfterASlowMoment(t *testing.T) {
 	r := play(t, 1, func(b driver.Backend) driver.Backend { return drowsy{b, time.Now().Add(time.Second)} })
-	if !r.Telling() || len(r.Violations) > 0 {
+	if !r.Conclusive() || len(r.Violations) > 0 {
 		t.Errorf("got %d grants and %v, want a sound run", r.Acquired, r.Violations)
 	}
 }
@@ -208,8 +208,8 @@ func (b partial) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, err
 // That nobody met where nobody could is no verdict.
 func TestAStoreWhoseLocksGoToNobodyElseIsNotJudged(t *testing.T) {
 	r := play(t, 1, func(b driver.Backend) driver.Backend { return partial{b} })
-	if r.Acquired < 10 || r.Telling() {
-		t.Errorf("got %d grants, %d to another client, said to tell something: %v", r.Acquired, r.HandedOver, r.Telling())
+	if r.Acquired < 10 || r.Conclusive() {
+		t.Errorf("got %d grants, %d to another client, said to tell something: %v", r.Acquired, r.HandedOver, r.Conclusive())
 	}
 }
 
@@ -255,7 +255,7 @@ func TestASoundStoreIsFoundSound(t *testing.T) {
 				t.Errorf("seed %d: no %s, so that nothing is shown", seed+1, f)
 			}
 		}
-		if !r.Telling() || r.Acquired < 500 || r.HandedOver < r.Acquired/4 || r.Refused == 0 {
+		if !r.Conclusive() || r.Acquired < 500 || r.HandedOver < r.Acquired/4 || r.Refused == 0 {
 			t.Errorf("seed %d: got %d grants, %d to another client, %d writes refused, which shows little", seed+1, r.Acquired, r.HandedOver, r.Refused)
 		}
 	}

@@ -31,34 +31,34 @@ var errBroken = errors.New("the connection was cut on purpose")
 type Wire struct {
 	Net wire.Wire // for a store at the end of a network
 
-	mu      sync.Mutex
-	weather weather       // guarded by mu
-	struck  map[Fault]int // how many requests each fault has hit outside of Net; guarded by mu
+	mu     sync.Mutex
+	faults activeFaults  // guarded by mu
+	struck map[Fault]int // how many requests each fault has hit outside of Net; guarded by mu
 }
 
-// weather has the present faults of a wire.
-type weather struct {
+// activeFaults has the present faults of a wire.
+type activeFaults struct {
 	request, reply time.Duration // how much later they come
 	lose, cut      bool
 }
 
 // Backend returns b at the end of the wire. It is for stores without a network, in this
 // process or on its disk.
-func (w *Wire) Backend(b driver.Backend) driver.Backend { return distant{b, w} }
+func (w *Wire) Backend(b driver.Backend) driver.Backend { return faultyBackend{b, w} }
 
-func (w *Wire) now() weather {
+func (w *Wire) now() activeFaults {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.weather
+	return w.faults
 }
 
-func (w *Wire) set(next weather) {
+func (w *Wire) set(next activeFaults) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.weather.lose || next.cut {
+	if w.faults.lose || next.cut {
 		w.Net.Cut() // the rest would make no sense after a lost part
 	}
-	w.weather = next
+	w.faults = next
 	w.Net.Heal()
 	w.Net.Delay(wire.Requests, next.request)
 	w.Net.Delay(wire.Replies, next.reply)
@@ -96,42 +96,42 @@ func (w *Wire) hits() map[Fault]int {
 // fail lets the wire fail now and then until ctx ends, and heals it.
 func (w *Wire) fail(ctx context.Context, r *rand.Rand, ttl time.Duration) {
 	within := func(share float64) time.Duration { return time.Duration(r.Float64() * share * float64(ttl)) }
-	defer w.set(weather{})
+	defer w.set(activeFaults{})
 	for ctx.Err() == nil {
-		w.set(weather{})
+		w.set(activeFaults{})
 		workers.Sleep(ctx, within(3))
 		switch r.IntN(4) {
 		case 0:
-			w.set(weather{lose: true})
+			w.set(activeFaults{lose: true})
 			workers.Sleep(ctx, within(0.5))
 		case 1:
-			w.set(weather{cut: true})
+			w.set(activeFaults{cut: true})
 			workers.Sleep(ctx, within(1.5)) // now and then for longer than a grant lasts
 		default:
-			w.set(weather{request: within(0.3), reply: within(0.7)})
+			w.set(activeFaults{request: within(0.3), reply: within(0.7)})
 			workers.Sleep(ctx, within(2))
 		}
 	}
 }
 
-// distant is a backend at the end of a wire.
-type distant struct {
+// faultyBackend is a backend at the end of a wire.
+type faultyBackend struct {
 	driver.Backend
 	wire *Wire
 }
 
 // Acquire implements driver.Backend.
-func (d distant) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+func (d faultyBackend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	return exchange(d.wire, func() (driver.Grant, error) { return d.Backend.Acquire(ctx, c) })
 }
 
 // Renew implements driver.Backend.
-func (d distant) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+func (d faultyBackend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	return exchange(d.wire, func() (driver.Grant, error) { return d.Backend.Renew(ctx, c) })
 }
 
 // Release implements driver.Backend.
-func (d distant) Release(ctx context.Context, c driver.Claim) error {
+func (d faultyBackend) Release(ctx context.Context, c driver.Claim) error {
 	_, err := exchange(d.wire, func() (struct{}, error) { return struct{}{}, d.Backend.Release(ctx, c) })
 	return err
 }

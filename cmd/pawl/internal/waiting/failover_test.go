@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
-	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
@@ -22,7 +22,7 @@ func TestAFirstLockWaitsForAFailoverForOneTTL(t *testing.T) {
 	}{
 		{true, true, failover, failover},
 		{true, false, time.Hour, pawl.DefaultTTL},
-		{false, false, failover, fault.Patience},
+		{false, false, failover, storeerror.FirstResponseTimeout},
 	} {
 		for _, r := range []Request{{Wait: 2 * time.Minute}, {Wait: Forever}, {Wait: 2 * time.Minute, Every: time.Minute}} {
 			for _, trouble := range []error{io.EOF, nil} {

@@ -1,4 +1,4 @@
-package survey
+package listing
 
 import (
 	"encoding/json"
@@ -10,8 +10,8 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/console"
-	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 )
 
@@ -120,7 +120,7 @@ func (w *watcher) list(prefix string, locks map[string]lockSeen) error {
 		known := slices.ContainsFunc(l.holders, func(o pawl.Holder) bool { return o.ID == h.ID }) // by another prefix
 		switch {
 		case err != nil:
-			l.bad = fault.Reason(err)
+			l.bad = storeerror.Reason(err)
 		case !known:
 			l.holders = append(l.holders, h)
 			slices.SortFunc(l.holders, func(a, b pawl.Holder) int { return strings.Compare(a.ID, b.ID) })
@@ -140,7 +140,7 @@ func (w *watcher) reportChanges(locks map[string]lockSeen, err error) error {
 		return nil
 	case err != nil:
 		w.trouble = true
-		return w.event(watchEvent{Event: "trouble", Error: fault.Reason(err)})
+		return w.event(watchEvent{Event: "trouble", Error: storeerror.Reason(err)})
 	case w.trouble || w.seen == nil:
 		w.trouble, w.seen = false, map[string]lockSeen{}
 		if err := w.event(watchEvent{Event: "resync"}); err != nil {

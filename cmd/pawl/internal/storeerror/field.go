@@ -1,4 +1,4 @@
-package fault
+package storeerror
 
 import (
 	"cmp"

@@ -25,7 +25,7 @@ func TestALookTellsWhatIsWrongWithTheURL(t *testing.T) {
 		if err != nil {
 			t.Fatalf("Parse(%q): %v", url, err)
 		}
-		return open.Look(t.Context(), target, limit)
+		return open.DiagnoseConnection(t.Context(), target, limit)
 	}
 	for url, want := range map[string]string{
 		"redis://" + plain.Addr:                                         "",

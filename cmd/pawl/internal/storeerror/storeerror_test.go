@@ -1,4 +1,4 @@
-package fault
+package storeerror
 
 import (
 	"errors"
@@ -27,7 +27,7 @@ func TestOnlyAStoreThatDoesNotRespondIsUnreachable(t *testing.T) {
 		{"wrong setting", driver.ErrUnsupported, "use"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			if got := Cannot(test.err); got != test.want {
+			if got := FailureVerb(test.err); got != test.want {
 				t.Errorf("got cannot %s, want cannot %s", got, test.want)
 			}
 		})

@@ -1,4 +1,4 @@
-package survey
+package listing
 
 import (
 	"bytes"
@@ -11,8 +11,8 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/console"
-	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 )
 
@@ -92,7 +92,7 @@ func (w *watcher) draw(locks map[string]lockSeen, err error) error {
 	screen := home + toEnd + w.Style.Paint(w.Out, console.Bold, head) + "\n" + rows
 	switch {
 	case err != nil:
-		screen += fmt.Sprintf("cannot %s %s: %s; still trying\n", fault.Cannot(err), w.Name, plain.Text(fault.Reason(err)))
+		screen += fmt.Sprintf("cannot %s %s: %s; still trying\n", storeerror.FailureVerb(err), w.Name, plain.Text(storeerror.Reason(err)))
 	case len(locks) == 0:
 		screen += w.noMatch(false, w.prefixes...) + "\n"
 	}

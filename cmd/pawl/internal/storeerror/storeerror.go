@@ -1,5 +1,5 @@
-// Package fault sorts the errors of stores, and puts them into words.
-package fault
+// Package storeerror sorts the errors of stores, and puts them into words.
+package storeerror
 
 import (
 	"context"
@@ -22,8 +22,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Patience is how long the first answer of a store may take.
-const Patience = 6 * time.Second
+// FirstResponseTimeout is how long the first answer of a store may take.
+const FirstResponseTimeout = 6 * time.Second
 
 // Denied reports whether err says that the caller has no permission.
 func Denied(err error) bool {
@@ -60,7 +60,7 @@ func Cause(u *storeurl.URL, err error) error {
 	if !Outage(err) && !errors.As(err, new(*tls.CertificateVerificationError)) {
 		return nil
 	}
-	return open.Look(context.Background(), u, time.Second)
+	return open.DiagnoseConnection(context.Background(), u, time.Second)
 }
 
 // Reason returns the innermost text of an error of a store, because our message already
@@ -137,9 +137,9 @@ func TimedOut(err error) bool {
 	return errors.Is(err, driver.ErrRefused) && strings.Contains(err.Error(), "deadline")
 }
 
-// Cannot returns the verb for a message about err: "reach", or "use" if the store
+// FailureVerb returns the verb for a message about err: "reach", or "use" if the store
 // answers, or if the cause is no outage, such as a wrong password.
-func Cannot(err error) string {
+func FailureVerb(err error) string {
 	if RefusedByStore(err) || storehttp.Busy(err) || !Outage(err) {
 		return "use"
 	}

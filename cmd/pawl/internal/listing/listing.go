@@ -1,5 +1,5 @@
-// Package survey prints the locks of a store: once for pawl ls, and as they change for pawl watch.
-package survey
+// Package listing prints the locks of a store: once for pawl ls, and as they change for pawl watch.
+package listing
 
 import (
 	"cmp"
@@ -8,7 +8,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/console"
-	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
+	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
 	"github.com/pawlock/pawl/driver"
 )
 
@@ -32,7 +32,7 @@ func (e StoreError) Error() string { return e.Err.Error() }
 
 // look calls f, which asks the store, and bounds how long it takes.
 func look(f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), fault.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), storeerror.FirstResponseTimeout)
 	defer cancel()
 	return f(ctx)
 }
@@ -43,7 +43,7 @@ func look(f func(context.Context) error) error {
 func (s Survey) each(prefix string, f func(pawl.Holder, error) bool) error {
 	err := look(func(ctx context.Context) error {
 		_, err := s.Backend.Inspect(ctx, cmp.Or(prefix, "pawl"), 0)
-		if fault.Unanswered(err) || ctx.Err() != nil {
+		if storeerror.Unanswered(err) || ctx.Err() != nil {
 			return err
 		}
 		return nil // List tells what else is wrong

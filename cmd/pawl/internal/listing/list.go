@@ -1,4 +1,4 @@
-package survey
+package listing
 
 import (
 	"cmp"
@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
-	"github.com/pawlock/pawl/cmd/pawl/internal/fault"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 )
 
@@ -63,7 +63,7 @@ func (l *listing) read() error {
 	err := l.each(l.Prefix, func(h pawl.Holder, err error) bool {
 		if err != nil {
 			if l.bad++; l.bad <= badNamed {
-				l.Say("%s can't be read: %s", plain.Quote(h.Key), plain.Text(fault.Reason(err)))
+				l.Say("%s can't be read: %s", plain.Quote(h.Key), plain.Text(storeerror.Reason(err)))
 			}
 			return true
 		}

@@ -15,13 +15,13 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Look finds out why a store can't be reached. If the URL is wrong about TLS, the error
+// DiagnoseConnection finds out why a store can't be reached. If the URL is wrong about TLS, the error
 // wraps driver.ErrUnsupported. If the server refuses every client that connects, Look
 // returns the reason. It returns nil if it finds nothing within limit.
 //
 // A client library does not tell: with TLS on one side alone there is no answer, or the
 // connection ends.
-func Look(ctx context.Context, u *storeurl.URL, limit time.Duration) error {
+func DiagnoseConnection(ctx context.Context, u *storeurl.URL, limit time.Duration) error {
 	if u.Dial != nil || len(u.Hosts) == 0 || StoreOf(u).Greeting == "" {
 		return nil
 	}

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"context"
+	"os"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/handle"
+)
+
+func (p *program) checkCommand() *cobra.Command {
+	var f handleFlags
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "check LOCK [--handle HANDLE]",
+		Short: "Check whether you still hold a lock: exit 0 or 79",
+		Example: `  pawl run deploy -- sh -c 'make build && pawl check deploy && make install'
+  pawl check deploy --handle-file h`,
+		Long: `Exit with 0 if the lock is still held, and with 79 if it was lost. If you pass no handle, pawl checks the lock of
+the enclosing pawl run, or else the one in PAWL_HANDLE.`,
+		Args:              usageArgs(cobra.ExactArgs(1)),
+		ValidArgsFunction: p.completeLock,
+		RunE: func(_ *cobra.Command, args []string) error {
+			hs, s, err := p.withHandleOrEnv(&f, args[0])
+			if err != nil {
+				return err
+			}
+			defer s.Close()
+			var first pawl.Holder // to end
+			for _, h := range hs {
+				holder, err := retryUntilAnswered(func(ctx context.Context) (pawl.Holder, error) { return check(ctx, s, h) })
+				if err != nil {
+					return p.handleFailure(s, h, "not held", err)
+				}
+				if first.ID == "" || holder.Left < first.Left {
+					first = holder
+				}
+			}
+			if asJSON {
+				return p.printJSON(renewalOf(hs[0], first.TTL, first.Left))
+			}
+			return nil
+		},
+	}
+	f.add(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return cmd
+}
+
+func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, error) {
+	if f.text != "" || f.file != "" {
+		return p.withHandle(f, key, p.readStore)
+	}
+	// A handle in the environment may be older than the run, or of another lock.
+	one, other := innermost(key)
+	holder := os.Getenv("PAWL_HOLDER")
+	ofRun := one.Holder == holder
+	if !other {
+		ofRun = holder != "" && !f.given() // or acquire --export has set PAWL_LOCK
+	}
+	if ofRun && os.Getenv("PAWL_LOCK") == key {
+		token, err := strconv.ParseUint(os.Getenv("PAWL_FENCE"), 10, 64)
+		if err != nil {
+			return nil, nil, usage("PAWL_FENCE is not a number")
+		}
+		one, other = outerLock{Holder: holder, Fence: token, Backend: os.Getenv("PAWL_BACKEND")}, true
+	}
+	if !other {
+		return p.withHandle(f, key, p.readStore)
+	}
+	// The lock may be in another store than that of PAWL_URL, or of the
+	// configuration, which is better if it is the same, for it has the password.
+	backend := one.Backend
+	if !p.wasTyped("url") && storeName(p.urls) != backend {
+		if _, err := open.Parse(backend); err == nil {
+			p.urls = []string{backend}
+		}
+	}
+	s, err := p.readStore()
+	return handles{{URL: backend, Key: key, ID: one.Holder, Grant: one.Fence, Token: one.Fence}}, s, err
+}
+
+// check returns what the store knows of h, or a *pawl.LostError if h does not hold its key.
+func check(ctx context.Context, s *store, h handle.Handle) (pawl.Holder, error) {
+	holder, err := find(ctx, s, h.Key, h.ID)
+	switch {
+	case err != nil:
+		return pawl.Holder{}, err
+	case holder == nil, holder.Grant.Token != 0 && h.Grant != 0 && holder.Grant.Token != h.Grant:
+		return pawl.Holder{}, &pawl.LostError{Reason: driver.Expired}
+	case h.Weight > 1 && holder.Units() < h.Claim().Units():
+		return pawl.Holder{}, handle.Outdated()
+	}
+	return *holder, nil
+}
