@@ -104,7 +104,7 @@ func TestTheTerminalsStopSignalsCanBeForwarded(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	run := startPawl(t, fileURL(t), "run", "--forward", "TTIN", "--status-file", filepath.Join(dir, "status"), "k", "--",
-		"sh", "-c", `trap "exit 5" TTIN; touch "$1/ready"; while :; do (trap "" TTIN; exec sleep 0.1) & wait; done`, "sh", dir)
+		"sh", "-c", `trap "exit 5" TTIN; : >"$1/ready"; while :; do (trap "" TTIN; exec sleep 0.1) & wait; done`, "sh", dir)
 	t.Cleanup(func() { killSession(t, run.cmd.Process.Pid) })
 	awaitFile(t, dir, "ready")
 	polltest.Until(t, "the start", func() bool { return strings.Contains(read(t, filepath.Join(dir, "status")), `"started"`) })

@@ -55,7 +55,7 @@ func (p *program) printVersion() error {
 }
 
 // version is the version of pawl. The packages in clients and CHANGELOG.md have the same.
-const version = "0.20.0"
+const version = "0.21.0"
 
 // release is the tag or commit that the linker was told, of a release.
 var release string
