@@ -1,4 +1,6 @@
-/** Stops the waits and requests of one claim or lease. An AbortController would do, but is slow to make and to listen to. */
+/**
+ * Cancels the waits and requests of one claim or lease. It replaces AbortController, which is slow to create and listen to.
+ */
 export class Cancellation {
   aborted = false;
   #reason: unknown;
@@ -16,7 +18,7 @@ export class Cancellation {
     if (this.aborted) throw this.#reason;
   }
 
-  /** Lets a later abort call listener. It returns a function that undoes this. */
+  /** Registers listener for a later abort, and returns a function that removes it. */
   onAbort(listener: () => void): () => void {
     const listeners = (this.#listeners ??= new Set()).add(listener);
     return () => listeners.delete(listener);

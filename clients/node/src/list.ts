@@ -8,8 +8,8 @@ interface Entry<T> {
 }
 
 /**
- * A list for values that come and go with each lock. A Set would do, but the tables that V8 discards keep their
- * values alive until a full garbage collection, and with them all objects of those locks.
+ * A linked list for values that are added and removed with each lock. A Set would be simpler, but the hash tables that V8
+ * discards keep their values alive until a full garbage collection, and with them all objects of those locks.
  */
 export class List<T> {
   #last?: Entry<T>;

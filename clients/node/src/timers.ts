@@ -10,7 +10,7 @@ export const clearInterval = original("clearInterval");
 const setImmediate = original("setImmediate");
 const uptime = process.uptime.bind(process);
 
-const SHORTEST_TURN = 10; // A short pause between two blocking steps must not use up all turns of a timeout.
+const SHORTEST_TURN = 10; // the shortest timer per turn, so that a brief gap between blocking steps can't use up all turns
 
 /** Returns monotonic milliseconds. It reads the same clock as performance.now, which fake timers replace. */
 export const now = (): number => uptime() * 1000;
@@ -48,7 +48,7 @@ export function nextTurn(): Promise<void> {
   return new Promise((resolve) => callers.push(resolve));
 }
 
-/** Stands in for setImmediate. Each call has its own channel, because one port delivers many messages in a turn. */
+/** A fallback for a faked setImmediate. Each call has its own channel, because one port delivers many messages per turn. */
 function afterMessage(callback: () => void): void {
   const { port1, port2 } = new MessageChannel();
   port1.once("message", () => {
@@ -58,7 +58,7 @@ function afterMessage(callback: () => void): void {
   port2.postMessage(undefined);
 }
 
-/** Reports whether setTimeout is a fake after all. Bun fakes it below JavaScript, and then stops the clock too. */
+/** Reports whether this module's setTimeout is a fake after all. Bun fakes it natively, and then also stops the clock. */
 export function timeoutsAreFake(): boolean {
   return process.versions.bun ? now() === now() : isFake(setTimeout, "setTimeout");
 }
@@ -75,12 +75,15 @@ interface Fake<F> {
   clock?: { timersModuleMethods?: { methodName: string; original: F }[] };
 }
 
-/** Jest fakes only the globals. Vitest and node:test also fake node:timers, and may have done so before this import. */
+/**
+ * Returns the real timer function, if it can be found. Jest fakes only the globals. Vitest and node:test also fake
+ * node:timers, and may have done so before this import.
+ */
 function original<Name extends keyof Timers>(name: Name): Timers[Name] {
   const saved = (timers[name] as Fake<Timers[Name]>).clock?.timersModuleMethods?.find(({ methodName }) => methodName === name);
   const found = saved?.original ?? timers[name];
   if (found.name === name) return found;
-  // This fake hides its original, and never fires after its test. Each call must look the function up again.
+  // This fake hides its original, and stops working after its test, so each call must look the function up again.
   return ((...args: unknown[]): unknown => Reflect.apply(timers[name], undefined, args)) as Timers[Name];
 }
 

@@ -10,17 +10,17 @@ export interface Entry {
   /** How many holders it allows, including itself. */
   readonly capacity: number;
   readonly ttl: number;
-  /** The period of a once, and otherwise 0. */
+  /** The period of a once job, or 0 for any other lock. */
   readonly every: number;
   expiry: number;
   /** A waiter has the token 0. */
   token: number;
   periodEnd: number;
-  /** A released once keeps the key until its period ends. */
+  /** True for a released once job, which blocks the key until its period expires. */
   done: boolean;
 }
 
-/** Keeps a key's holders and waiters in order of arrival. Nobody passes a waiter that it would delay. */
+/** Keeps a key's holders and waiters in order of arrival. An entry never overtakes a waiter that it would delay. */
 export class Line {
   readonly #entries = new Map<string, Entry>();
   readonly #sleepers = new Map<string, () => void>();
@@ -51,7 +51,7 @@ export class Line {
     if (this.#entries.delete(id)) this.wake();
   }
 
-  /** Ends the lease of a once, whose entry then blocks the key for the rest of its period. */
+  /** Ends the lease of a once job, whose entry then blocks the key for the rest of its period. */
   keepForPeriod(entry: Entry): void {
     entry.done = true;
     entry.expiry = entry.periodEnd;

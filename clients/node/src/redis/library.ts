@@ -1,18 +1,18 @@
-// What the store needs of a Redis client library. The package imports none, and sends nothing on the application's
-// client: that may be in a transaction, blocked, subscribed or closed.
+// The interface to a Redis client library. This package imports no such library. It never sends commands on the
+// application's client, which may be in a transaction, blocked, subscribed or closed.
 
 export const USE_A_URL = "pass a URL instead of the Redis client. A URL needs the pawl binary: see docs/start/node.md";
 
-/** The turns of the event loop that one connection may need: for DNS, TCP, TLS, the login and a first command. */
+/** How many event loop turns one connection may need: for DNS, TCP, TLS, authentication and a first command. */
 export const CONNECT_TURNS = 10;
-/** The turns that a command may need on an open connection. node-redis writes it only in the next one. */
+/** How many event loop turns a command may need on an open connection. node-redis writes it only in the next turn. */
 export const COMMAND_TURNS = 3;
 
 /** Opens connections with the settings of the application's client. */
 export interface Library {
   /** The application's client. */
   readonly client: object;
-  /** It has no password. */
+  /** The server's address for messages, without a password. */
   readonly address: string;
   readonly keyPrefix: string;
   readonly sharded: boolean;
@@ -23,22 +23,25 @@ export interface Library {
   readonly database?: number;
   /** Returns a query parameter from the URL of the application's client, or undefined. */
   parameter(name: string): unknown;
-  /** Returns why new locks must be rejected, if the application's client may use another database than ours. */
+  /** Returns the reason to reject new locks if the application's client may have switched databases, or else undefined. */
   checkDatabase(): string | undefined;
   /**
-   * Any error ends a connection. It then calls onEnd, perhaps more than once. It calls onUnwatched if it might miss
-   * a failover from now on. graceMs is added to the library's own timeouts.
+   * Opens a connection for scripts. Any error closes the connection and calls onEnd, possibly more than once. onUnwatched
+   * is called when the connection could miss a failover from then on. graceMs is added to the library's own timeouts.
    */
   dial(onEnd: OnEnd, onUnwatched: () => void, graceMs: number): Connection;
-  /** In a cluster it connects to master, or else to any known master. It returns undefined if it knows none. */
+  /**
+   * Opens a pub/sub connection. In a cluster it connects to master, or else to any known master, and returns undefined if
+   * it knows none.
+   */
   dialSubscriber(onEnd: OnEnd, master?: string): Subscriber | undefined;
 }
 
 export type OnEnd = (cause?: Error) => void;
 
-/** It never reconnects, so the library neither queues nor resends. It keeps no process alive. */
+/** A connection that never reconnects, so the library neither queues nor resends. It does not keep the process alive. */
 export interface Socket {
-  /** Resolves once the connection is logged in, and in its database. */
+  /** Resolves once the connection is authenticated and has selected its database. */
   readonly opened: Promise<unknown>;
   close(): void;
 }

@@ -1,7 +1,7 @@
 import type { Call } from "../store.js";
 import { now, responseTimeout } from "../timers.js";
 
-/** No script may take longer. Redis refuses late copies of a released claim for twice as long. */
+/** The longest timeout of a script. Redis rejects late duplicates of a released claim's acquire for twice this long. */
 export const SCRIPT_TIMEOUT = 5000;
 
 /** One operation on a key, which may take several scripts. */

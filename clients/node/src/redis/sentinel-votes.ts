@@ -1,4 +1,5 @@
-// A sentinel that is cut off together with its master keeps naming it. See redis/internal/redisurl/votes.go.
+// Detects a sentinel that is partitioned together with its master, and so keeps naming it after a failover. See
+// redis/internal/redisurl/votes.go.
 
 /** What a sentinel said when it was last dialled. */
 export interface Vote {
@@ -9,8 +10,9 @@ export interface Vote {
 }
 
 /**
- * Returns the master that has replaced the given one. It needs both a higher config-epoch and more sentinels: a sentinel
- * that is set up again restarts at epoch 0, and most sentinels still name the old master just after a failover.
+ * Returns the master that has replaced the given one, if any. A successor needs both a higher config-epoch and more
+ * sentinels. Neither is enough alone: a reinstalled sentinel restarts at epoch 0, and just after a failover most sentinels
+ * still name the old master.
  */
 export function successor(master: string | undefined, votes: Vote[]): string | undefined {
   const own = support(master, votes);
@@ -24,7 +26,8 @@ export function outvotedLast<T>(sentinels: T[], voteOf: (sentinel: T) => Vote | 
   const next = successor(votes[0]?.master, votes);
   const outvoted = (sentinel: T): boolean => {
     const master = voteOf(sentinel)?.master;
-    // If the first sentinel gives way, one that names a third master must not take its place.
+    // If the first sentinel is outvoted, only those that name the successor go ahead of it, not one that names a third
+    // master.
     return next === undefined ? successor(master, votes) !== undefined : master !== next;
   };
   return [...sentinels.filter((sentinel) => !outvoted(sentinel)), ...sentinels.filter(outvoted)];

@@ -1,13 +1,13 @@
 import { now } from "../timers.js";
 
-const READING_LIFE = 10_000; // Clocks drift, and are set.
-const CHECK_LIFE = 60_000; // Settings change while clients run.
+const READING_LIFE = 10_000; // A reading of the server's clock gets old, because clocks drift and are adjusted.
+const CHECK_LIFE = 60_000; // The check is repeated, because settings change while clients run.
 
 /** What one connection knows of one server. See redis/clock.go. */
 export class ServerState {
   /** The server's maxmemory-policy lets it evict keys. */
   evicts = false;
-  /** When rights.lua last found the server and the user fit for locks. */
+  /** When rights.lua last found that the server and the user's permissions support locks. */
   checkedAt = -Infinity;
   /** The call of rights.lua that is in flight. It never rejects. */
   checking?: Promise<unknown>;
@@ -19,7 +19,10 @@ export class ServerState {
     return now() - this.checkedAt < CHECK_LIFE;
   }
 
-  /** Notes the server's time, in microseconds, in a reply that has just come. With force, the last reading has proved wrong. */
+  /**
+   * Records the server's time, in microseconds, from a reply that has just arrived. It keeps the previous reading if that
+   * had a shorter round trip and is recent, unless force says that it has proved wrong.
+   */
   learnTime(sent: number, serverTime: number, force = false): void {
     const answered = now();
     const better = answered - sent <= this.#roundTrip || answered - this.#answeredAt > READING_LIFE;
@@ -29,7 +32,10 @@ export class ServerState {
     this.#roundTrip = answered - sent;
   }
 
-  /** Returns end in microseconds of the server's clock. It is never late, and early by at most a round trip. */
+  /**
+   * Converts the local time `end` to microseconds on the server's clock. The result is never late, and at most a round trip
+   * early.
+   */
   deadline(end: number): number {
     return this.#serverTime + Math.floor((end - this.#answeredAt) * 1000);
   }

@@ -7,11 +7,11 @@ export const EXITED = "the server has exited";
 export interface Target {
   origin: string;
   socketPath?: string;
-  /** They may have a secret, so keep a target out of public fields and errors. */
+  /** The headers may contain a secret, so keep a Target out of public fields and errors. */
   headers: Record<string, string>;
   /**
-   * A private server on a port has this check, to be called before a write. Any user can take over the port of a
-   * dead server. And unlike on a Unix socket, the first write to a dead server may succeed.
+   * Set for a private server that listens on a TCP port. Call it before a write, because any user can take over a dead
+   * server's port. Also, unlike on a Unix socket, the first write to a dead server may succeed.
    */
   hasExited?(): boolean;
 }
@@ -28,6 +28,6 @@ export interface Endpoint extends Target {
 /** One start of a private server. */
 export interface Launch {
   options: { env: NodeJS.ProcessEnv; windowsHide?: boolean };
-  /** socket is the field of the server's start line. */
+  /** `socket` is the address from the JSON line that the server prints once it is listening. */
   endpoint(socket: string, child: ChildProcess): Endpoint;
 }

@@ -5,16 +5,17 @@ import type { Transport } from "./transport.js";
 
 const DEFAULT_URL = "http://localhost:7295";
 
-/** Returns the server for url. With own, no other client shares a private one. */
+/** Returns the server for url. With `own`, a private server is not shared with other clients. */
 export function openTransport(url: string | URL | undefined, options: ClientOptions, own: boolean): Transport {
   if (url === undefined) {
     url = process.env.PAWL_URL?.trim();
-    if (!url || (hasLogin(options) && namesAStore(url))) url = DEFAULT_URL; // Then PAWL_URL is meant for that server.
+    // A token or tls option is for a shared server, so a store URL in PAWL_URL is meant for that server.
+    if (!url || (hasLogin(options) && namesAStore(url))) url = DEFAULT_URL;
   }
   const address = String(url);
   if (!namesAStore(address)) return new SharedServer(address, options);
   refuseLogin(options);
-  if (address.includes("\0")) throw new TypeError("the URL has a NUL character"); // The message of spawn would show the password.
+  if (address.includes("\0")) throw new TypeError("the URL has a NUL character"); // spawn's own error would show the password.
   return privateServer(address, options.program ?? "pawl", own);
 }
 

@@ -1,4 +1,4 @@
-// Runs the program pawl on Linux and macOS, where a private server listens on a Unix socket.
+// Runs the pawl binary on Linux and macOS, where a private server listens on a Unix socket.
 import { existsSync, lstatSync, readFileSync, rmdirSync, rmSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { isMainThread } from "node:worker_threads";
@@ -13,8 +13,9 @@ export function locate(program: string): string {
 }
 
 /**
- * Only the thread that has started a child reaps it, and a worker thread can be terminated at any time. So a
- * worker leaves its server to process 1. But in a container that may be a program that reaps no orphans.
+ * Reports whether to start the server as an orphan, which PID 1 reaps. A worker thread does that, because only the thread
+ * that started a child reaps it, and a worker can be terminated at any time. The exception is a container whose PID 1 is a
+ * program that reaps no orphans.
  */
 export function leavesServerToInit(): boolean {
   if (isMainThread || process.pid === 1 || !existsSync("/bin/sh")) return false;
@@ -25,7 +26,7 @@ export function leavesServerToInit(): boolean {
   }
 }
 
-/** A worker thread must not end before it has reaped its child. */
+/** A worker thread must not exit before it has reaped its child. */
 export function awaitExit(reaped: Promise<unknown>): Promise<unknown> | undefined {
   return isMainThread ? undefined : reaped;
 }
@@ -40,7 +41,7 @@ export function socketEndpoint(path: string): Endpoint {
     origin: "http://localhost",
     socketPath: path,
     headers: {},
-    // A cleaner of /tmp may have removed the socket. Then another user can make a directory with the same name.
+    // A /tmp cleaner may have removed the socket, and another user may then have created a directory with the same name.
     isOurs() {
       try {
         return lstatSync(dirname(path)).uid === process.geteuid?.() && lstatSync(path).isSocket();

@@ -14,7 +14,7 @@ from typing import Any
 
 LAST_AFFECTED_VERSION = (0, 31)
 POLL_SECONDS = 0.5
-CLOSE_SECONDS = 2  # An orderly close counts as closed too, and needs time to cancel its statement.
+CLOSE_SECONDS = 2  # A graceful close also reports is_closed, and needs time to cancel its statement.
 
 
 class ClosedWhileCancellingError(ConnectionError):
@@ -23,7 +23,7 @@ class ClosedWhileCancellingError(ConnectionError):
 
 @asynccontextmanager
 async def borrow(pool: Any) -> AsyncIterator[Any]:
-    """Like pool.acquire, but it ends, and frees its slot, even if the connection closes."""
+    """Like pool.acquire, but exits and frees its pool slot even if the connection closes."""
     async with pool.acquire() as connection:
         protocol = connection._protocol if _is_affected() else None
         with watch(connection):
@@ -32,7 +32,8 @@ async def borrow(pool: Any) -> AsyncIterator[Any]:
             except ClosedWhileCancellingError as error:
                 raise (error.__context__ or error) from None  # The reason for the rollback matters more.
             finally:
-                # The pool would wait too, but after a failure it would close the slot's next connection.
+                # Wait for the cancellation here. The pool would wait too, but if its wait failed, it would
+                # close the next connection that uses this slot.
                 if protocol and not protocol.is_closed():
                     with suppress(OSError):
                         await protocol._wait_for_cancellation()
@@ -59,8 +60,9 @@ async def _fail_wait_after_close(protocol: Any) -> None:
     while not protocol.is_closed():
         await asyncio.sleep(POLL_SECONDS)
     await asyncio.sleep(CLOSE_SECONDS)
-    # The first step of each yields a future that others wait for, if there is one: that the cancellation
-    # has been sent, and that the statement has its response. The query fails before it sends anything.
+    # Run the first step of each coroutine, to get the private future that it waits for, if any, and fail that
+    # future. One future is for sending the cancellation, and the other for the statement's response. The
+    # query fails before it sends anything.
     for wait in (protocol._wait_for_cancellation(), protocol.query("", None)):
         with closing(wait), suppress(Exception, asyncio.CancelledError):
             future = wait.send(None)
@@ -69,7 +71,10 @@ async def _fail_wait_after_close(protocol: Any) -> None:
 
 
 def _free_slot_if_closed(connection: Any) -> None:
-    """If a statement follows a timeout message, asyncpg closes the connection but keeps its slot."""
+    """Free the pool slot of a closed connection.
+
+    If a statement follows the server's timeout message, asyncpg closes the connection but keeps its slot.
+    """
     with suppress(sys.modules["asyncpg"].InterfaceError):  # The slot is already free.
         if connection.is_closed():
             connection.terminate()

@@ -1,4 +1,4 @@
-"""The clock of the leases."""
+"""The clock that decides when a lease expires."""
 
 import sys
 import time

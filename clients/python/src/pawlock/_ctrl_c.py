@@ -1,4 +1,4 @@
-"""On Windows, Ctrl-C interrupts no wait for a socket or an event, so the main thread waits in steps."""
+"""On Windows, Ctrl-C can't interrupt a socket or event wait, so the main thread waits in short steps."""
 
 import math
 import sys
@@ -15,7 +15,7 @@ def longest_wait() -> float:
 
 
 def wait(wait_for_event: Callable[[float | None], bool], timeout: float | None) -> bool:
-    """Do what wait_for_event(timeout) does."""
+    """Like wait_for_event(timeout), but blocks for at most longest_wait() at a time."""
     if (step := longest_wait()) == math.inf:
         return wait_for_event(timeout)
     end = math.inf if timeout is None else time.monotonic() + timeout

@@ -1,7 +1,7 @@
-"""Blocks in async generators.
+"""Supports `async with` blocks inside async generators.
 
-Such a block belongs to no task. Each row may be read by another task, and between two rows the
-reader does work of its own, which a loss must not cancel.
+Such a block belongs to no single task, because a different task may read each item. Between two items, the
+reader does its own work, which the loss of the lock must not cancel.
 """
 
 import asyncio

@@ -23,7 +23,7 @@ class Observer:
     and the first from each method is logged. Durations are seconds.
     """
 
-    _never_blocks = False  # If it is true, the thread that reads all responses calls the methods.
+    _never_blocks = False  # If true, the thread that reads all responses may call the methods directly.
 
     def acquiring(self, key: str) -> None:
         """An acquire or a resume has started. One call to acquired or not_acquired follows."""
@@ -47,7 +47,7 @@ class Observer:
         """
 
     def released(self, lease: Lease, held: float, error: BaseException | None) -> None:
-        """The lease was released or detached. With an error, the key may stay locked until its TTL ends."""
+        """The lease was released or detached. With an error, the key may stay locked for its TTL."""
 
 
 def reporter_for(observer: Observer | None) -> Reporter | None:

@@ -8,10 +8,10 @@ from ._server import DENIED, Server
 
 
 class Rotation:
-    """Judges the denials that one waiter gets from a private server.
+    """Decides whether a waiter retries after a private server reports a permission error.
 
-    The server returns a denial immediately if the permission was missing from the start. Otherwise it
-    retries, but only until the wait of that request is over. The waiter then retries for one TTL.
+    The server returns that error immediately if the permission was missing from the start. Otherwise the
+    server retries, but only until the request's wait is over. The waiter then retries for one TTL.
     """
 
     def __init__(self, server: Server, ttl: float) -> None:
@@ -27,9 +27,9 @@ class Rotation:
         """Report whether to retry a request that was allowed to wait in the server for wait seconds."""
         if DENIED not in str(error) or not self._server.reached:
             return False
-        if wait == 0:  # The server does not retry a try, so only the next request can tell.
+        if wait == 0:  # The server does not retry a try-lock, so only the next request shows the cause.
             return True
         now = _clock.now()
-        self._permitted |= now - sent >= wait * 0.9  # The server's clock is not ours.
+        self._permitted |= now - sent >= wait * 0.9  # The margin allows for the server's different clock.
         self._give_up = min(self._give_up, now + self._ttl)
         return self._permitted and now < self._give_up

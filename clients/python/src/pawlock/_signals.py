@@ -1,7 +1,7 @@
-"""Tells the exceptions of signal handlers from the errors that this package handles.
+"""Distinguishes exceptions raised by signal handlers from the errors that this package handles.
 
-A handler runs between any two steps of the main thread. One for SIGALRM often raises TimeoutError, which is
-an OSError, so it looks like a failed request. If that request were retried, the time limit would be lost.
+A handler can run at any point in the main thread. A SIGALRM handler often raises TimeoutError, which is an
+OSError and so looks like a failed request. Retrying that request would defeat the caller's time limit.
 """
 
 import inspect
@@ -19,14 +19,14 @@ def is_from_handler(error: BaseException) -> bool:
 
 
 def is_from_signal(error: BaseException) -> bool:
-    """Like is_from_handler, for user code, which may itself call a handler, or share a decorator with one."""
+    """A stricter is_from_handler for user code, which may call a handler or share a decorator with one."""
     frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
     was_interrupted = any(_has_argument(callee, caller) for caller, callee in itertools.pairwise(frames))
     return was_interrupted and is_from_handler(error)
 
 
 def _has_argument(frame: FrameType, interrupted: FrameType) -> bool:
-    """Python passes a signal handler the frame that it has interrupted."""
+    """Report whether frame got `interrupted` as an argument, which is how Python calls a signal handler."""
     names, rest_name, _, variables = inspect.getargvalues(frame)
     arguments = [variables.get(name) for name in names]
     rest = variables.get(rest_name or "")
@@ -36,7 +36,7 @@ def _has_argument(frame: FrameType, interrupted: FrameType) -> bool:
 
 
 class Suppress:
-    """Like contextlib.suppress, but a signal handler's exception passes."""
+    """Like contextlib.suppress, but never suppresses an exception from a signal handler."""
 
     def __init__(self, *kinds: type[Exception]) -> None:
         self._kinds = kinds

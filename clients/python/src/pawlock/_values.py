@@ -27,7 +27,7 @@ class Notice:
 
 
 def holder_of(answer: dict[str, Any]) -> Holder | None:
-    """Return the holder in a refusal, unless the store does not know it."""
+    """Return the first holder in a response, or None if the store does not identify one."""
     match answer:
         case {
             "holders": [{"holder": str(name), "label": str(), "token": int(), "left_ms": int()} as first, *_]
@@ -43,7 +43,7 @@ def read_holder(fields: dict[str, Any]) -> Holder:
 
 
 def notice_of(answer: dict[str, Any]) -> Notice | None:
-    """Return the notice in the answer to a renewal."""
+    """Return the notice in a renewal's response, or None."""
     match answer:
         case {"notice": {"by": str(by), "why": str(why)}}:
             return Notice(by, why)

@@ -1,4 +1,4 @@
-"""The warnings of lost leases. The thread that finds a loss must not wait for a handler of the log."""
+"""Logs lost leases in the background. The thread that detects a loss must not wait for a log handler."""
 
 import threading
 from collections import deque
@@ -11,8 +11,8 @@ from . import _native
 class Warnings:
     """Calls each function that logs a loss, or reports to an observer, in another thread.
 
-    Under gevent and eventlet the locks of the log are green. A native thread that takes one can hang a
-    greenlet, or crash the process as it exits. So there a green thread collects the calls.
+    Under gevent and eventlet, the logging module's locks are green. A native thread that takes one can hang a
+    greenlet, or crash the process as it exits. In that case a green thread runs the calls instead.
     """
 
     def __init__(self, may_come: Callable[[], object]) -> None:
@@ -21,7 +21,7 @@ class Warnings:
         self._collecting = False
 
     def expect(self) -> None:
-        """Prepare for a lease. The thread of its user calls this, once may_come is true."""
+        """Start the green thread, if one is needed. The acquiring thread calls this once may_come is true."""
         if _native.green() and not self._collecting:
             self._collecting = True
             threading.Thread(target=self._collect, name="pawl warning", daemon=True).start()
@@ -36,8 +36,8 @@ class Warnings:
     def _collect(self) -> None:
         try:
             while self._may_come() or self._waiting:
-                # If threading is not patched, this thread is native. time.sleep would run greenlets in it,
-                # and such a thread can crash the process as it exits.
+                # Don't use time.sleep. If threading is not patched, this thread is native, and time.sleep
+                # would run greenlets in it, which can crash the process as it exits.
                 threading.Event().wait(_native.POLL)
                 while self._waiting:
                     self._waiting.popleft()()

@@ -20,22 +20,23 @@ IDLE_FOR = 0.5
 Inbox: TypeAlias = "SimpleQueue[Callable[[], None]]"
 
 # The inboxes of the idle threads. There is no mutex, which a fork could leave locked: pop and popitem are
-# atomic. A fork inherits no threads. The key is the pid because uWSGI forks without calling Python's hooks,
-# and the hook is for a descendant that gets the same pid.
+# atomic. A forked child has none of these threads, so they are keyed by pid. The fork hook alone is not
+# enough, because uWSGI forks without calling it. It covers a descendant that gets the same pid.
 _idle: dict[int, dict[Inbox, bool]] = {}
 if sys.platform != "win32":
     os.register_at_fork(after_in_child=_idle.clear)
 
 
 def start(job: Callable[[], None]) -> None:
-    """Run job in another thread, which does not keep the process alive. Raise RuntimeError without one."""
-    # An idle green thread would block all others. While Python exits, an idle thread never runs again.
+    """Run job in a daemon thread. Raise RuntimeError if none can be started."""
+    # Don't reuse threads here. An idle green thread would block all others, and while Python exits, an idle
+    # thread never runs again.
     if _native.green() or sys.is_finalizing():
         threading.Thread(target=job, name="pawl request", daemon=True).start()
         return
     idle = _idle.setdefault(os.getpid(), {})
     try:
-        inbox, _ = idle.popitem()  # the latest, so that the threads of a past burst exit
+        inbox, _ = idle.popitem()  # the most recently used, so that the extra threads of a burst exit
     except KeyError:
         inbox = SimpleQueue()
         threading.Thread(target=_work, args=(inbox, idle), name="pawl request", daemon=True).start()
@@ -43,7 +44,7 @@ def start(job: Callable[[], None]) -> None:
 
 
 def _context_of_new_thread() -> contextvars.Context:
-    """A log handler must not see the context variables of an earlier job."""
+    """Return a new thread's context, so that log handlers don't see an earlier job's variables."""
     inherits = getattr(sys.flags, "thread_inherit_context", False)  # since Python 3.14
     return contextvars.copy_context() if inherits else contextvars.Context()
 

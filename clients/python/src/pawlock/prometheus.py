@@ -23,7 +23,7 @@ _UNPRINTABLE = re.compile(r"[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u
 
 
 class _Series(NamedTuple):
-    """The series of one class. Looking one up by its labels takes longer than updating it."""
+    """The series of one key class. They are cached, because a lookup by labels is slower than an update."""
 
     name: str
     acquires: dict[str, Counter]
@@ -62,7 +62,7 @@ class PrometheusObserver(Observer):
         def histogram(name: str, text: str) -> Histogram:
             return Histogram(name, text, ["class"], registry=registry, buckets=_BUCKETS)
 
-        self._never_blocks = type(self) is PrometheusObserver and classify is None  # It runs no user's code.
+        self._never_blocks = type(self) is PrometheusObserver and classify is None  # No user code runs.
         self._classify = classify or _prefix
         self._classes: dict[str, _Series] = {}
         self._adding_class = threading.Lock()

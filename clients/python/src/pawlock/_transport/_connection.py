@@ -1,7 +1,7 @@
 """One connection to pawl serve.
 
-It takes any kind of socket, because a caller may need a green one and a renewal needs a native one.
-gevent and eventlet wrap only their own sockets in TLS, so TLS goes through memory here.
+It accepts any kind of socket, because a caller may need a green one and a renewal needs a native one. gevent
+and eventlet wrap only their own sockets in TLS, so this module runs TLS over memory buffers.
 """
 
 import io
@@ -19,7 +19,7 @@ from .. import _signals
 if sys.platform != "win32":
     import posix
 
-IDLE_FOR = 2.0  # So short that a retry soon gets a new connection if the old ones have died in silence.
+IDLE_FOR = 2.0  # Short, so that a retry soon gets a new connection if the idle ones have died silently.
 MAX_ANSWER = 1 << 20
 PART = 1 << 13
 FINAL_STATUS = re.compile(rb"http/1\.1 ([2-5]\d\d) ")
@@ -32,7 +32,7 @@ class _ClosedError(ConnectionError):
 
 
 def dial(sockets: ModuleType, family: int, address: object, timeout: float) -> socket.socket:
-    """Return a connected socket of the module sockets."""
+    """Return a connected socket, created by the given socket module, which may be green or native."""
     connected: socket.socket = sockets.socket(family, socket.SOCK_STREAM)
     try:
         connected.settimeout(timeout)
@@ -64,7 +64,7 @@ def dial_host(sockets: ModuleType, host: str, port: int, timeout: float) -> sock
 
 
 class Connection:
-    """It carries one request at a time."""
+    """An HTTP connection, which carries one request at a time."""
 
     def __init__(
         self, connected: socket.socket, context: ssl.SSLContext | None = None, host: str = ""
@@ -82,7 +82,7 @@ class Connection:
                 raise
 
     def exchange(self, request: bytes, timeout: float) -> tuple[int, bytes, bool]:
-        """Return the status and the body of the answer, and whether another request may follow."""
+        """Send request, and return the response's status and body, and whether the connection is reusable."""
         self._send(request, timeout)
         first = self._read(PART)
         if plain := _plain_answer(first):
@@ -91,11 +91,11 @@ class Connection:
         with HTTPResponse(cast(socket.socket, self)) as answer:
             answer.begin()
             body = answer.read(MAX_ANSWER)
-            # Nobody may read the rest of this answer as another answer.
+            # Don't reuse the connection after a partial read: the rest would pass for the next response.
             return answer.status, body, answer.isclosed() and not answer.will_close
 
     def makefile(self, mode: str) -> io.BufferedReader:
-        """Return the stream of one answer. HTTPResponse calls this, and closes the stream."""
+        """Return the stream of one response. HTTPResponse calls this, and closes the stream."""
         return io.BufferedReader(_Reader(self._read))
 
     def is_open(self) -> bool:
@@ -111,18 +111,18 @@ class Connection:
         return False
 
     def interrupt(self) -> None:
-        """End the exchange that another thread is in."""
+        """Abort the request that another thread has in flight."""
         with _signals.Suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
         if _file_of(self._socket) == self._file:
             self._socket.close()
-        else:  # A daemon closes all files after its fork, and uses their numbers again.
+        else:  # A daemon closes all files after its fork, so the descriptor may now be another file's.
             self._socket.detach()
 
     def _send(self, request: bytes, timeout: float) -> None:
-        """The timeout also applies to each read of the answer."""
+        """Send request. The timeout also applies to each read of the response."""
         self._socket.settimeout(timeout)
         if tls := self._tls:
             self._complete(lambda: tls.write(request))
@@ -160,10 +160,10 @@ class Connection:
 
 
 def _plain_answer(data: bytes) -> tuple[int, bytes] | None:
-    """Return the status and the body if data is one whole answer as pawl serve sends it.
+    """Return the status and the body if data is one complete response in pawl serve's usual form.
 
-    This is the fast path. HTTPResponse reads all other answers, but its parser for headers takes
-    about as long as everything else that the client does for a lock.
+    This is the fast path. HTTPResponse reads all other responses, but its header parser takes about as long
+    as everything else that the client does for a lock.
     """
     head, complete, body = data.partition(b"\r\n\r\n")
     head = head.lower() + b"\r\n"
@@ -174,8 +174,8 @@ def _plain_answer(data: bytes) -> tuple[int, bytes] | None:
 
 
 def _file_of(connected: socket.socket) -> tuple[int, int] | None:
-    if sys.platform != "win32":  # On Windows, the number of a socket may be that of an unrelated file.
-        with _signals.Suppress(OSError):  # It is closed.
+    if sys.platform != "win32":  # On Windows, a socket's number may equal an unrelated file descriptor.
+        with _signals.Suppress(OSError):  # The socket may be closed.
             stat = posix.fstat(connected.fileno())  # pyfakefs replaces os.fstat.
             return stat.st_dev, stat.st_ino
     return None

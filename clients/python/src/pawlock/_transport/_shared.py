@@ -1,4 +1,4 @@
-"""The address of a pawl serve that somebody else runs, and the login there."""
+"""The address and credentials of a shared `pawl serve`, which this package does not start."""
 
 import base64
 import re
@@ -10,7 +10,7 @@ from ._connection import Connection, dial_host
 
 
 def names_a_store(url: str) -> bool:
-    """Report whether url is for the program to judge. A bare host:port could mean either kind."""
+    """Report whether to pass url to pawl as a store URL. A bare host:port is ambiguous, and is not passed."""
     return not re.match(r"(?i)https?:|([\w.-]+|\[[\w:]+\]):\d+(/|$)|$", url.strip())
 
 

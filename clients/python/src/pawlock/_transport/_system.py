@@ -1,4 +1,4 @@
-"""Selects how this operating system finds, runs and connects to the program pawl."""
+"""Selects how this operating system finds, runs and connects to the pawl binary."""
 
 import sys
 
