@@ -7,15 +7,15 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
-// A sleep that moves the wall clock is seen at once, and one that somebody has hidden
-// by setting it back when the kernel is asked again.
+// A suspension that moves the wall clock is detected immediately. If the wall clock was set back to
+// hide it, it is detected when the cached reading of the boot clock expires.
 func TestSleepMeterDetectsASuspend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRealClock()
 		if got := c.Slept(); got != 0 {
 			t.Fatalf("slept for %v at first", got)
 		}
-		c.base -= time.Hour // as if the boot clock had gone on for so long
+		c.base -= time.Hour // simulates an hour of suspension
 		c.wallOffset.Add(-int64(time.Hour))
 		if got := c.Slept().Round(time.Second); got != time.Hour {
 			t.Errorf("after an hour: got %v", got)

@@ -8,8 +8,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
-// A machine that is not suspended has not slept, however long its processes
-// wait, and the clock never goes back, whoever reads it.
+// Without a suspension, Slept stays zero. It never decreases, even with concurrent readers.
 func TestSleepMeter(t *testing.T) {
 	c := newRealClock()
 	var wg sync.WaitGroup
@@ -26,14 +25,14 @@ func TestSleepMeter(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	// A machine that is suspended during the test would have slept.
+	// This fails if the machine really is suspended during the test.
 	if got := c.Slept(); got != 0 {
 		t.Errorf("slept for %v without a suspension", got)
 	}
 }
 
-// The time of a bubble jumps, and that of the machine does not: that is no
-// sleep.
+// Virtual time in a synctest bubble jumps relative to the machine's clocks. That must not count as a
+// suspension.
 func TestSleepMeterIgnoresVirtualTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRealClock()
@@ -46,8 +45,8 @@ func TestSleepMeterIgnoresVirtualTime(t *testing.T) {
 	})
 }
 
-// The clock of a client begins with it, and its moments can be turned into
-// times.
+// A client's clock starts at zero, includes the time that the machine was suspended, and converts to
+// time.Time.
 func TestClientsClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := &fixed{slept: time.Hour}

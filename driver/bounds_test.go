@@ -9,7 +9,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// holding returns a line that id holds.
+// holding returns a new line, and the claim id that holds it.
 func holding(t *testing.T, id string, now driver.Instant) (*driver.Line, driver.Claim) {
 	t.Helper()
 	l := new(driver.Line)
@@ -59,7 +59,7 @@ func TestNoticesAreBounded(t *testing.T) {
 	for i := range many {
 		id := fmt.Sprint(i)
 		take(t, l, id, now)
-		for range 2 { // the second takes the place of the first
+		for range 2 { // the second notice replaces the first
 			if err := l.Revoke(id, driver.Notice{Why: id}, now); err != nil {
 				t.Fatalf("Revoke: %v", err)
 			}
@@ -93,7 +93,7 @@ func TestTokensFollowTheClockAndNeverGoBack(t *testing.T) {
 	}
 }
 
-// A stored token survives in Lua and JSON, which count in floats.
+// Tokens stay below 2^53, because Lua and many JSON parsers store numbers as floats.
 func TestTokensEndBeforeTheyBecomeInexact(t *testing.T) {
 	now := driver.Instant{Wall: time.Unix(1e9, 0)}
 	l, c := holding(t, "a", now)

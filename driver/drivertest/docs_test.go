@@ -23,7 +23,7 @@ func read(t *testing.T, name string) string {
 	return string(text)
 }
 
-// find returns what the first group of pattern matches, everywhere in text.
+// find returns the first group of every match of pattern in text.
 func find(text, pattern string) []string {
 	var all []string
 	for _, found := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
@@ -85,8 +85,8 @@ func TestGuaranteesAreTheSubtestsOfTheSuite(t *testing.T) {
 	}
 }
 
-// The table says yes exactly where the store claims the trait. It has no row for Fencing,
-// which every store must claim.
+// The table of guarantees says yes exactly where the store claims the trait. It has no row for
+// Fencing, which every store must claim.
 func TestGuaranteesSayWhatTheStoresClaim(t *testing.T) {
 	text := guaranteesByTestName(t)
 	dir, err := file.New(t.TempDir())
@@ -124,8 +124,7 @@ func TestGuaranteesSayWhatTheStoresClaim(t *testing.T) {
 	}
 }
 
-// Each guarantee has a mistake that it alone, or with others, finds: none of
-// them is decoration.
+// Each guarantee's subtest catches at least one mutant, so none of them is useless.
 func TestEveryGuaranteeKillsAMutant(t *testing.T) {
 	killing := make(map[string]bool)
 	for _, m := range mutants() {

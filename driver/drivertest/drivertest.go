@@ -112,8 +112,8 @@ type Harness struct {
 	// be well below a minute. Default 15s, or 5s with Wrap.
 	Prompt time.Duration
 
-	// Skip names guarantees that the store can't give, each with the reason. The
-	// documentation of the backend must say the same.
+	// Skip maps the guarantees that the store can't give to the reason. The backend's documentation
+	// must list the same exceptions.
 	Skip map[string]string
 
 	// Seed seeds the clients' random operations in the History subtest, which logs it. Default: a
@@ -127,7 +127,7 @@ type Store struct {
 	// share as little as possible with the others. The suite closes the backends.
 	Connect func() driver.Backend
 
-	// Sleep lets d pass, for the test and the store. Default time.Sleep.
+	// Sleep advances the time of both the test and the store by d. Default time.Sleep.
 	Sleep func(d time.Duration)
 
 	// Stall makes the store delay the requests of b for d, and then execute them, as after a pause of
@@ -181,7 +181,7 @@ func Guarantees() []string {
 	return names
 }
 
-// A guarantee is what users may rely on, and how it is tested.
+// A guarantee is a property that users may rely on, with the checks that test it.
 type guarantee struct {
 	name   string
 	checks []check
@@ -248,7 +248,7 @@ func (g guarantee) run(t *testing.T, h Harness, admission *admission) {
 			defer end()
 			t.Run(c.name, play)
 		})
-		if g.name == "Durability" { // its checks may share the server that they crash
+		if g.name == "Durability" { // run these checks sequentially, because they may share the server that they crash
 			running.Wait()
 		}
 	}

@@ -158,7 +158,7 @@ func keep() []check {
 			a.Keep = keep
 			sent := time.Now()
 			if !s.inTime(a, s.a.release(a.Claim), "Release with a Keep") || over(a.sent, a.Grant.TTL) {
-				return // the claim may have ended before its release
+				return // the claim may have expired before its release
 			}
 			answered := time.Now()
 			a.Keep = 0

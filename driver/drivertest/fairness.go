@@ -22,7 +22,7 @@ func fairness() []check {
 			key := s.key("k")
 			s.a.take(s.a.mutex(key))
 			line := []driver.Claim{queued(s.b.mutex(key)), queued(s.a.mutex(key)), queued(s.b.reader(key))}
-			for range 2 { // asking again changes nothing
+			for range 2 { // a repeated request must not change the places
 				for i, c := range line {
 					if held := s.b.refuse(c); held.Place != i+1 {
 						s.Errorf("place of waiter %d in the queue: got %d", i+1, held.Place)

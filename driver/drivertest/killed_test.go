@@ -9,12 +9,13 @@ import (
 	"github.com/pawlock/pawl/driver/drivertest"
 )
 
-// mutantEnv says which mutants TestMutant runs the suite on: the name of one,
-// or all. It is set in the process that TestSuiteKillsMutants starts, since a
-// suite that fails is what is wanted there and would fail the test here.
+// mutantEnv selects the mutants on which TestMutant runs the suite: a name, or "all".
+// TestSuiteKillsMutants sets it in a child process, because the expected failures would otherwise fail
+// this process's tests.
 const mutantEnv = "PAWL_TEST_MUTANT"
 
-// mutantSeed decides the games of History. In a bubble they are the same in each run.
+// mutantSeed seeds the random operations of the History subtest. On a virtual clock they are then the
+// same in each run.
 const mutantSeed = 1
 
 func TestMutant(t *testing.T) {
@@ -37,7 +38,7 @@ func TestMutant(t *testing.T) {
 	}
 }
 
-// allBut returns a Skip of all guarantees but one.
+// allBut returns a Harness.Skip that skips every guarantee except name.
 func allBut(name string) map[string]string {
 	skip := make(map[string]string)
 	for _, g := range drivertest.Guarantees() {

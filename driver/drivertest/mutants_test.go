@@ -10,11 +10,10 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A mutant is a plain backend with one mistake, of the kind that lock
-// services have been seen to make.
+// A mutant is a plain backend with one bug, of a kind that real lock services have had.
 type mutant struct {
-	name    string   // of the mistake
-	killers []string // the guarantees whose subtests fail
+	name    string   // describes the bug
+	killers []string // the guarantees whose subtests must fail
 	flaws   flaws
 	amnesia bool // the store forgets everything when it crashes
 }
@@ -25,7 +24,7 @@ type (
 	act   = func() (*driver.Grant, *error) // the operation itself
 )
 
-// on plants f around one operation.
+// on returns flaws that wrap the operation op in f.
 func on(op string, f func(l *line, c *claim, now *driver.Instant, do act)) flaws {
 	return flaws{around: func(got string, l *driver.Line, c *driver.Claim, now *driver.Instant, do func() (*driver.Grant, *error)) {
 		if got == op {
@@ -55,7 +54,7 @@ func keyed(f func(string) string) flaws { return flaws{key: f} }
 
 func mutants() []mutant {
 	return []mutant{
-		// Whose claim is it?
+		// Ownership.
 		{name: "release by key", killers: []string{"Ownership", "History"}, flaws: on("release", func(l *line, c *claim, _ *driver.Instant, do act) {
 			do()
 			l.Entries = slices.DeleteFunc(l.Entries, func(e driver.Entry) bool { return e.Held })
@@ -113,7 +112,7 @@ func mutants() []mutant {
 			}
 		})},
 
-		// The same request again, or too late.
+		// Duplicate and late requests.
 		{name: "a repeated acquire is refused", killers: []string{"Idempotence"}, flaws: on("acquire", func(l *line, c *claim, _ *driver.Instant, do act) {
 			if holds(l, c.ID) {
 				c.ID += "1"
@@ -152,8 +151,8 @@ func mutants() []mutant {
 			do()
 		})},
 		{name: "a late request is granted", killers: []string{"LateRequest"}, flaws: flaws{late: func(*line, claim) bool { return true }}},
-		// Only the client that had the key last writes without reading first. The write has no
-		// deadline.
+		// Simulates a fast path, on which the key's last client writes without reading first, and
+		// without a deadline.
 		{name: "a late write to a known key is granted", killers: []string{"LateRequest"}, flaws: flaws{late: func(l *line, c claim) bool {
 			last, _ := driver.ParseID(l.LastID)
 			id, _ := driver.ParseID(c.ID)
@@ -311,7 +310,7 @@ func mutants() []mutant {
 			do()
 		})},
 
-		// The line.
+		// The queue.
 		{name: "a refused claim stays in the queue", killers: []string{"Withdrawal"}, flaws: on("acquire", func(l *line, c *claim, _ *driver.Instant, do act) {
 			c.Queue = true
 			do()
@@ -404,7 +403,7 @@ func mutants() []mutant {
 			}
 		})},
 		{name: "a token for a place in the queue", killers: []string{"Fencing"}, flaws: flaws{around: func(op string, l *line, c *claim, now *driver.Instant, do func() (*driver.Grant, *error)) {
-			// Last is shown as it will be, not as it is.
+			// A claim that only waits uses up a token.
 			do()
 			if op == "acquire" && !holds(l, c.ID) {
 				l.Last++
@@ -478,7 +477,7 @@ func mutants() []mutant {
 				saved = *e
 			}
 			if _, err := do(); *err == nil && entry(l, c.ID) == nil {
-				saved.Expires = now.Clock + 1 // force is only a short TTL
+				saved.Expires = now.Clock + 1 // a forced release only shortens the TTL
 				l.Entries = append(l.Entries, saved)
 			}
 		})},
@@ -510,7 +509,7 @@ func mutants() []mutant {
 			do()
 		})},
 
-		// Mistakes in what the backend says about itself.
+		// Wrong statements of the backend about itself.
 		{name: "nothing is validated", killers: []string{"Validation"}, flaws: flaws{invalid: true}},
 		{name: "not as durable as it says", killers: []string{"Durability"}, amnesia: true},
 		{name: "a name of two words", killers: []string{"Traits"}, flaws: flaws{traits: func(t driver.Traits) driver.Traits {

@@ -1,4 +1,5 @@
-// Package backendtest has backends that fail or answer late, for tests of the code above them.
+// Package backendtest provides backends that fail or respond late, for testing the code that uses a
+// backend.
 package backendtest
 
 import (
@@ -25,17 +26,17 @@ const (
 	List    Op = "list"
 )
 
-// A Faulty backend answers as told, and is otherwise the one inside it. Set its fields while
-// no request is under way. Fail and Heal may be called at any time.
+// A Faulty wraps a backend, and lets a test delay, fail or replace its methods. Set its fields only
+// while no request is in flight. Fail and Heal may be called at any time.
 type Faulty struct {
 	driver.Backend
 
-	// Before runs ahead of each request. If it fails, the request is not carried out.
+	// Before runs before each request. If it returns an error, the request is not executed.
 	Before Hook
-	// After runs behind each request but List. If it fails, its error replaces the answer.
+	// After runs after each request except List. If it returns an error, that replaces the response.
 	After Hook
 
-	// These replace the methods of Backend.
+	// If set, these replace the methods of Backend.
 	OnAcquire func(context.Context, driver.Claim) (driver.Grant, error)
 	OnWait    func(context.Context, driver.Claim, *driver.HeldError) error
 	OnRenew   func(context.Context, driver.Claim) (driver.Grant, error)
@@ -47,8 +48,8 @@ type Faulty struct {
 // A Hook delays a request, or makes it fail.
 type Hook func(ctx context.Context, op Op) error
 
-// Sleep returns a hook that delays the requests of the given kinds by d, whatever their context
-// says. With no kinds it delays all requests.
+// Sleep returns a hook that delays requests of the given kinds by d, ignoring their context. Without
+// ops, it delays all requests.
 func Sleep(d time.Duration, ops ...Op) Hook {
 	return only(ops, func(context.Context, Op) error {
 		time.Sleep(d)
@@ -65,17 +66,17 @@ func only(ops []Op, h Hook) Hook {
 	}
 }
 
-// Fail answers the requests of the given kinds with err until Heal, and does not carry them
-// out. With no kinds all requests fail.
+// Fail makes requests of the given kinds return err without being executed, until Heal is called.
+// Without ops, all requests fail.
 func (f *Faulty) Fail(err error, ops ...Op) {
 	h := only(ops, func(context.Context, Op) error { return err })
 	f.failure.Store(&h)
 }
 
-// Heal ends what Fail began.
+// Heal undoes Fail.
 func (f *Faulty) Heal() { f.failure.Store(nil) }
 
-// Failing reports whether Fail was called, and Heal not since.
+// Failing reports whether Fail is in effect.
 func (f *Faulty) Failing() bool { return f.failure.Load() != nil }
 
 // Acquire implements driver.Backend.

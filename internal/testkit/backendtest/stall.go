@@ -8,16 +8,16 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Stallable returns b with requests that Stall can delay.
+// Stallable wraps b so that [Stall] can delay its requests.
 func Stallable(b driver.Backend) driver.Backend { return &slow{Backend: b} }
 
-// A Delay holds back the requests of one client. The zero value holds back none.
+// A Delay delays the requests of one client. The zero value delays nothing.
 type Delay struct {
 	mu    sync.Mutex
 	until time.Time // guarded by mu
 }
 
-// Stall holds requests back until d from now.
+// Stall delays all requests until d from now.
 func (s *Delay) Stall(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -30,8 +30,8 @@ func (s *Delay) left() time.Duration {
 	return time.Until(s.until)
 }
 
-// Send makes a request when s lets it, even if its sender has gone. A paused server does the same
-// with the requests in its socket.
+// Send calls request when the delay s is over, even if ctx is done and Send has returned by then. A
+// paused server treats the requests in its socket buffer the same way.
 func Send[T any](ctx context.Context, s *Delay, request func() (T, error)) (T, error) {
 	delay := s.left()
 	if delay <= 0 {
@@ -56,7 +56,7 @@ func Send[T any](ctx context.Context, s *Delay, request func() (T, error)) (T, e
 	}
 }
 
-// A slow backend delays an Acquire and a Release.
+// A slow backend delays Acquire and Release while it is stalled.
 type slow struct {
 	driver.Backend
 	delay Delay
@@ -65,8 +65,7 @@ type slow struct {
 // Stall is drivertest.Store.Stall for a backend from Stallable.
 func Stall(b driver.Backend, d time.Duration) { b.(*slow).delay.Stall(d) }
 
-// Release implements driver.Backend. It comes back when the store does, whatever its
-// context says.
+// Release implements driver.Backend. It blocks until the stall is over, and ignores its context.
 func (s *slow) Release(ctx context.Context, c driver.Claim) error {
 	time.Sleep(s.delay.left())
 	return s.Backend.Release(ctx, c)

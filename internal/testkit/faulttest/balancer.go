@@ -12,20 +12,21 @@ import (
 
 var errLeft = errors.New("the caller does not wait for this backend any longer")
 
-// A balancer is the backend of a subject whose claim travels. It passes each call to one of two
-// backends, as a load balancer does in front of two pawl serve.
+// A balancer is the subject's backend in the settings "travel" and "sticky". It passes the calls to
+// its backends in turn, like a load balancer in front of two pawl serve instances.
 type balancer struct {
-	driver.Backend // for the calls that change no claim
+	driver.Backend // handles the calls that change no claim
 	play           *play
 
 	mu       sync.Mutex
 	backends []driver.Backend
-	turn     int   // the backend of the last call
-	strikes  int   // how many were noted
-	struck   []int // the backends that have had a fault, and no restart yet
+	turn     int   // the index of the backend that got the last call
+	strikes  int   // how many faults noteStrikes has seen
+	struck   []int // the backends that had a fault and were not restarted yet
 }
 
-// newBalancer returns a balancer for first. Unless the setting is sticky, it opens a second backend.
+// newBalancer returns a balancer over the backend first. In the setting "travel", it opens a second
+// backend.
 func (p *play) newBalancer(first driver.Backend) *balancer {
 	b := &balancer{Backend: p.others, play: p, backends: []driver.Backend{first}}
 	if p.setting == travel {
@@ -63,7 +64,8 @@ func (b *balancer) Close() (err error) {
 	return err
 }
 
-// pass makes a call at the next backend. If a request stalls, the caller leaves, and the call goes on.
+// pass sends a call to the next backend. If a request stalls, pass returns errLeft, and the call
+// continues in the background.
 func (b *balancer) pass(ctx context.Context, c driver.Claim, call func(driver.Backend, context.Context, driver.Claim) (driver.Grant, error)) (driver.Grant, error) {
 	in := b.play.injector
 	b.mu.Lock()
@@ -78,7 +80,7 @@ func (b *balancer) pass(ctx context.Context, c driver.Claim, call func(driver.Ba
 		err   error
 	)
 	overtakes, done := in.withholds(afterGrant), make(chan struct{})
-	deadline, _ := ctx.Deadline() // the core and the stories always set one
+	deadline, _ := ctx.Deadline() // the core and the scenarios always set a deadline
 	go func() {
 		defer close(done)
 		ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
@@ -96,14 +98,15 @@ func (b *balancer) pass(ctx context.Context, c driver.Claim, call func(driver.Ba
 	return grant, err
 }
 
-// stay sends the next call to the backend of the last one.
+// stay makes the next call go to the same backend as the last one.
 func (b *balancer) stay() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.turn = (b.turn + len(b.backends) - 1) % len(b.backends)
 }
 
-// noteStrikes puts new faults down to the backend of the last call. It is called with mu held.
+// noteStrikes attributes any new faults to the backend that got the last call. It is called with mu
+// held.
 func (b *balancer) noteStrikes() {
 	in := b.play.injector
 	in.change(func() {
@@ -113,7 +116,7 @@ func (b *balancer) noteStrikes() {
 	})
 }
 
-// takeStruck returns the backends that have had a fault since the last time.
+// takeStruck returns the backends that had a fault since takeStruck was last called.
 func (b *balancer) takeStruck() (struck []int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -122,8 +125,9 @@ func (b *balancer) takeStruck() (struck []int) {
 	return struck
 }
 
-// restartStruck restarts each backend that has had a fault. A backend with a slow request stays until
-// that has ended, so that it can clean up. The story calls this between its calls.
+// restartStruck restarts each backend that had a fault. It does nothing while a slow request is
+// stalled, so that the backend can still clean up after that request. Scenarios call it between their
+// calls.
 func (p *play) restartStruck() {
 	if p.balancer == nil || p.injector.stalls(slow, slowRefused) {
 		return
@@ -139,8 +143,8 @@ func (p *play) restartStruck() {
 	p.judge()
 }
 
-// restart closes a backend of the balancer, and opens a new one. A slow answer comes after the
-// Close, unless Close waits for it.
+// restart closes the balancer's backend i, and opens a new one. A stalled response arrives after Close
+// has returned, unless Close waits for it.
 func (p *play) restart(i int) {
 	b, closed := p.balancer, make(chan struct{})
 	p.injector.logf("backend %d is closed, and opened again", i)
@@ -164,7 +168,8 @@ func (p *play) restart(i int) {
 	b.backends[i] = opened
 }
 
-// awaitCalls returns when no call is under way, not even one whose caller has left.
+// awaitCalls blocks until no backend call is in flight, including those that their caller has
+// abandoned.
 func (p *play) awaitCalls() {
 	for end := time.Now().Add(hangLimit); ; time.Sleep(quietTime) {
 		if _, underway := p.activity(); underway == 0 {

@@ -9,11 +9,12 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A caller holds a claim as a caller of pawl serve does. It repeats a request with the same ID, and
-// nobody withdraws its claim. Its handle never changes, so each request names the first grant.
+// A caller holds a claim like an HTTP client of pawl serve. It retries a request with the same claim
+// ID, and nothing withdraws its claim in the background. Its handle never changes, so every request
+// carries the first grant.
 type caller struct {
 	*play
-	claim driver.Claim // without a grant
+	claim driver.Claim // its Grant field stays empty
 	grant driver.Grant
 	hold  *hold // nil while it has no grant
 }
@@ -32,19 +33,20 @@ func (c *caller) handle() driver.Claim {
 	return claim
 }
 
-// sendAcquire makes one attempt, and judges its grant.
+// sendAcquire sends one acquire request, and checks the grant if there is one.
 func (c *caller) sendAcquire(ctx context.Context) error {
 	g, err := c.balancer.Acquire(ctx, c.claim)
 	switch {
 	case err == nil:
 		c.hear(g)
 	case c.onQuorum() && !errors.Is(err, driver.ErrLost) && c.hearAnyCopy():
-		return nil // only the backend that has made a grant can repeat it
+		return nil // on a quorum, only the backend that made a grant can return it again
 	}
 	return err
 }
 
-// hearAnyCopy reports whether a copy of the acquire was granted, even one that the caller has left.
+// hearAnyCopy reports whether any acquire request for this claim was granted, even one that the caller
+// abandoned. It accepts each such grant as a response.
 func (c *caller) hearAnyCopy() (granted bool) {
 	for _, g := range c.told.valid() {
 		if g.claim.ID == c.claim.ID {
@@ -73,7 +75,7 @@ func (c *caller) sendRenewal(ctx context.Context) error {
 
 func (c *caller) sendRelease(ctx context.Context) error { return c.balancer.Release(ctx, c.handle()) }
 
-// askFree asks for a key that nobody else has. It returns nil or a loss.
+// askFree acquires a key that has no other holder, retrying as needed. It returns nil or ErrLost.
 func (c *caller) askFree() error {
 	for end := time.Now().Add(hangLimit); ; time.Sleep(wakeEvery) {
 		began := time.Now()
@@ -91,14 +93,14 @@ func (c *caller) askFree() error {
 	}
 }
 
-// get acquires a key that nobody else has, or repeats that.
+// get acquires a key that has no other holder, or repeats that acquire. It fails the play on a loss.
 func (c *caller) get() {
 	if err := c.askFree(); err != nil {
 		c.t.Fatalf("a false loss: the caller asks, and gets %v", err)
 	}
 }
 
-// join asks for a place behind a rival.
+// join queues the caller's claim behind a rival that holds the key.
 func (c *caller) join() {
 	c.claim.Queue = true
 	if err := c.insist("the caller joins the queue", c.sendAcquire); !errors.Is(err, driver.ErrHeld) {
@@ -108,7 +110,7 @@ func (c *caller) join() {
 
 func (c *caller) renew() { c.keep(c.hold, "renews", c.sendRenewal) }
 
-// giveBack releases the key. Only after an unknown outcome may the claim be gone already.
+// giveBack releases the key. It accepts ErrLost only after an earlier release had an unknown outcome.
 func (c *caller) giveBack() {
 	c.ledger.end(c.hold)
 	unknown := false
@@ -122,7 +124,8 @@ func (c *caller) giveBack() {
 	})
 }
 
-// expire lets the claim run out soon. On the real clock, the renewal itself may outlast it.
+// expire renews the claim with a short TTL, and waits for it to expire. It ignores the result, because
+// on the real clock the renewal itself may take longer than that TTL.
 func (c *caller) expire() {
 	c.ledger.end(c.hold)
 	short := c.handle()

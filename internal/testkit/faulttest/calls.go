@@ -10,26 +10,28 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// calls are the calls that the clients of one play make to their backends.
+// calls tracks the calls that the clients of one play make to their backends.
 type calls struct {
 	mu        sync.Mutex
-	underway  int                   // not counting Wait
-	traffic   int                   // rises when a call begins or ends
-	waits     []*context.CancelFunc // end the calls of Wait, the oldest first
-	abandoned []driver.Claim        // those that the subject has released, or tried in vain
+	underway  int                   // the calls in flight, not counting Wait
+	traffic   int                   // incremented when a call begins or ends
+	waits     []*context.CancelFunc // cancel the pending Wait calls, oldest first
+	abandoned []driver.Claim        // claims that the subject has released, or failed to acquire
 	doubtful  bool                  // a call has ended with an unknown outcome
 	ended     bool                  // the play is over
 	told      map[string]bool       // the IDs of the claims that were told to wait
-	newest    string                // the last of them
+	newest    string                // the latest ID in told
 	unplaced  string                // the ID of a claim that waits without a place in the queue
 	waiting   chan struct{}         // has a value if a call of Acquire has begun to wait for the play's key
 }
 
-// placeless reports whether a store with a queue has told a claim to wait without giving it a place.
-// SQLite does that while its file is busy. Those who come before the next attempt get ahead.
+// placeless reports whether a store with a queue told a claim to wait without giving it a place.
+// SQLite does that while its file is busy. Claims that arrive before the next attempt then overtake
+// it.
 func placeless(t driver.Traits, held *driver.HeldError) bool { return t.Fair && held.Place == 0 }
 
-// beginsToWait signals that the newest claim waits. If it has no place, toldToWait does so later.
+// beginsToWait signals that the newest claim is waiting. If that claim has no place in the queue yet,
+// toldToWait sends the signal when it gets one.
 func (c *calls) beginsToWait(placed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -40,7 +42,7 @@ func (c *calls) beginsToWait(placed bool) {
 	}
 }
 
-// toldToWait notes each answer that tells the claim id to wait.
+// toldToWait records a response that tells the claim id to wait.
 func (c *calls) toldToWait(id string, placed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -60,8 +62,8 @@ func (c *calls) signalWaiting() {
 	}
 }
 
-// wakeOldest ends the call of Wait that began first. A client does that after a third of the TTL,
-// in case the store has not called it. The suite does not wait so long.
+// wakeOldest cancels the oldest pending Wait call. A client does that itself after a third of the TTL,
+// in case a wake-up was lost, but the suite does not wait that long.
 func (c *calls) wakeOldest() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,7 +73,8 @@ func (c *calls) wakeOldest() {
 	}
 }
 
-// count runs one call. After the play it refuses, so that the client stops its withdrawals.
+// count runs call, and counts it as in flight meanwhile. After the play it returns ErrClosed instead,
+// so that the client stops retrying its withdrawals.
 func (c *calls) count(call func() error) error {
 	c.mu.Lock()
 	if c.ended {
@@ -90,7 +93,7 @@ func (c *calls) count(call func() error) error {
 	return err
 }
 
-// abandon notes that the subject has no use for c any more, unless the store is to keep c.
+// abandon records that the subject no longer wants claim, unless claim.Keep asks the store to keep it.
 func (c *calls) abandon(claim driver.Claim) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -100,12 +103,12 @@ func (c *calls) abandon(claim driver.Claim) {
 	}
 }
 
-// decided reports whether err is an answer of the store, and no failure.
+// decided reports whether err is a definite response from the store: success, ErrHeld or ErrLost.
 func decided(err error) bool {
 	return err == nil || errors.Is(err, driver.ErrHeld) || errors.Is(err, driver.ErrLost)
 }
 
-// A countedBackend is a backend whose calls a play can see.
+// A countedBackend records its calls in the play.
 type countedBackend struct {
 	driver.Backend
 	play     *play
@@ -113,9 +116,10 @@ type countedBackend struct {
 	injector *Injector // nil unless this is the subject
 }
 
-// ask makes a call that may tell a grant.
+// ask makes a call that may return a grant, and records that grant.
 func (b countedBackend) ask(ctx context.Context, c driver.Claim, call func(context.Context, driver.Claim) (driver.Grant, error)) (g driver.Grant, err error) {
-	// Where the claim travels, the rivals are on other machines too.
+	// If the subject's claim travels, the rivals' claims are marked as persistent, as if they came from
+	// other machines too.
 	c.Persist = c.Persist || b.injector == nil && b.play.setting.travels()
 	err = b.calls.count(func() error {
 		sent := time.Now()
@@ -129,8 +133,9 @@ func (b countedBackend) ask(ctx context.Context, c driver.Claim, call func(conte
 	return g, err
 }
 
-// check judges the store after a call. The injector sees neither the requests of a rival, nor what a
-// call has told. On a real store that costs a read, so there the next request or step has to do.
+// check verifies the recorded grants against the store after a call. It is needed because the injector
+// sees neither a rival's requests nor the grant that a call returns. On a real store that would cost a
+// read, so there the check waits for the next request or step.
 func (b countedBackend) check() {
 	if b.play.virtual && b.play.injector.check != nil {
 		b.play.checkGrants("a call")

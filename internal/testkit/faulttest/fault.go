@@ -7,29 +7,29 @@ type fault int
 
 const (
 	requestLost    fault = iota // the store never gets it, and the client gets an error
-	answerLost                  // the store carries it out, and the client gets an error
-	refused                     // the store says that it has done nothing, as when it is busy
-	twice                       // the store carries it out twice, and the client gets the second answer
-	copyRefused                 // the store carries it out, and refuses a copy, and the client gets the refusal
-	lateCopy                    // the client gets the first answer, and the store gets a copy after the client's next release
+	answerLost                  // the store executes it, and the client gets an error
+	refused                     // the store responds that it did nothing, as when it is busy
+	twice                       // the store executes it twice, and the client gets the second response
+	copyRefused                 // the store executes it and refuses a duplicate, and the client gets the refusal
+	lateCopy                    // the client gets the response, and the store gets a duplicate after the client's next release
 	afterNext                   // the client gets an error, and the store gets it after the client's next request
-	afterRelease                // the same, but after the client's next release
-	atTheEnd                    // the same, but when the story is over and another client holds the key
-	replica                     // a replica answers this request and the next few from an older state
-	silence                     // the store carries it out, but no answer comes, and the open streams fall silent
+	afterRelease                // like afterNext, but after the client's next release
+	atTheEnd                    // like afterNext, but when the scenario is over and another client holds the key
+	replica                     // a lagging replica responds to this request and the next few
+	silence                     // the store executes it but never responds, and the open streams deliver no more events
 	afterGrant                  // the client gets an error, and the store gets it after a later call was granted
-	copyAfterGrant              // the client gets the first answer, and the store gets a copy after a later call was granted
-	slow                        // the backend waits for it, while the caller leaves and is granted by a later call
-	slowRefused                 // the same, and then the store refuses it
-	slowAnswer                  // the store carries it out, and the answer comes after that grant, or after the backend was closed
-	eventDropped                // a watch or subscription leaves the event out
-	eventRepeated               // it delivers the event twice
+	copyAfterGrant              // the client gets the response, and the store gets a duplicate after a later call was granted
+	slow                        // the request stalls, while the caller gives up on it and gets its grant from a later call
+	slowRefused                 // like slow, and then the store refuses it
+	slowAnswer                  // the store executes it, but the response stalls until a later grant, or until the backend is closed
+	eventDropped                // a watch or subscription drops the event
+	eventRepeated               // a watch or subscription delivers the event twice
 	faultCount
 
 	noFault fault = -1
 )
 
-// replicaAnswers is how many requests in a row the replica answers.
+// replicaAnswers is the number of consecutive requests that the replica fault affects.
 const replicaAnswers = 4
 
 func (f fault) String() string {
@@ -39,7 +39,7 @@ func (f fault) String() string {
 	}[f]
 }
 
-// A kind says which faults can happen to a request or an event.
+// A kind describes a request or an event, and determines which faults can happen to it.
 type kind struct{ event, readOnly, hasReplica, hasRefusal, refusesCopy, inProcess bool }
 
 func (k kind) faults(s setting) []fault {
@@ -77,7 +77,8 @@ func (k kind) faults(s setting) []fault {
 	return faults
 }
 
-// hasTwin reports whether a claim that travels meets another fault that is much like f.
+// hasTwin reports whether the settings "travel" and "sticky" have another fault that is very similar
+// to f. The comment on each case names that fault.
 func (k kind) hasTwin(f fault) bool {
 	switch f {
 	case silence: // slowAnswer
@@ -85,7 +86,7 @@ func (k kind) hasTwin(f fault) bool {
 	case afterNext: // afterGrant
 	case lateCopy: // copyAfterGrant
 	case atTheEnd: // afterRelease
-	case twice: // answerLost, after which the caller sends the copy
+	case twice: // answerLost, after which the caller sends the duplicate
 	case requestLost: // afterRelease for a write, and slowRefused for a read
 		return !k.readOnly || k.hasRefusal
 	default:
@@ -94,8 +95,8 @@ func (k kind) hasTwin(f fault) bool {
 	return true
 }
 
-// A point names one request or event of a play. Requests are numbered for each step and name, so a
-// point stays the same if concurrent requests with different names change places.
+// A point identifies one request or event of a play. Requests are numbered separately for each step
+// and name, so a point stays the same if concurrent requests with different names are reordered.
 type point struct {
 	step, name string
 	kind       kind

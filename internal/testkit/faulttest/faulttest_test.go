@@ -20,7 +20,8 @@ const mistakeEnv = "PAWL_TEST_MISTAKE"
 
 func broken(err error) bool { return errors.Is(err, faulttest.ErrBroken) }
 
-// Each mistake shows only after a fault. Its name is the verdict that the suite must give.
+// mistakes holds deliberately buggy backends, whose bugs show only after a fault. Each key is the
+// verdict that the suite must report.
 var mistakes = map[string]func(b driver.Backend) driver.Backend{
 	"two holders": func(b driver.Backend) driver.Backend {
 		return &backendtest.Faulty{Backend: b, OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
@@ -72,7 +73,7 @@ var mistakes = map[string]func(b driver.Backend) driver.Backend{
 		return &backendtest.Faulty{Backend: b, OnRenew: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 			g, err := b.Renew(ctx, c)
 			if broken(err) {
-				_ = b.Release(ctx, c) // but the holder relies on its last grant
+				_ = b.Release(ctx, c) // the bug: the holder still relies on its last grant
 			}
 			return g, err
 		}}
@@ -129,8 +130,9 @@ func runWithFirstAttempts(t *testing.T, acquire func(context.Context, driver.Bac
 	})
 }
 
-// A store may tell a claim to wait without giving it a place, as SQLite does while its file is busy.
-// If the play went on then, the writer of a crowd would get ahead of the readers.
+// A store may tell a claim to wait without giving it a place in the queue, as SQLite does while its
+// file is busy. If the play continued at that point, the writer in the setting "crowd" would overtake
+// the readers.
 func TestAPlayWaitsUntilAWaiterHasItsPlace(t *testing.T) {
 	runWithFirstAttempts(t, func(ctx context.Context, b driver.Backend, c driver.Claim) (driver.Grant, error) {
 		if c.Queue && !c.Exclusive() {
@@ -159,7 +161,7 @@ func TestAPlayDoesNotWaitForAPlaceOnAnotherKey(t *testing.T) {
 	})
 }
 
-// SQLite says that a free key is held, if other writes keep its file locked for seconds.
+// SQLite reports a free key as held if other writes keep its file locked for seconds.
 func TestATryMayFindTheStoreBlocked(t *testing.T) {
 	runWithFirstAttempts(t, func(ctx context.Context, b driver.Backend, c driver.Claim) (driver.Grant, error) {
 		if !c.Queue && !c.Downgrade {

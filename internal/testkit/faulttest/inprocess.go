@@ -6,8 +6,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// InProcess passes the calls of a backend that has no network through in. Such a call can fail
-// before or after its work, and it can be late, as on a slow disk. Nothing can repeat it.
+// InProcess wraps a backend that uses no network, so that its calls pass through the injector. Such a
+// call can fail before or after it takes effect, and can be delayed, as on a slow disk. It is never
+// duplicated.
 func InProcess(b driver.Backend, in *Injector) driver.Backend { return inProcess{b, in} }
 
 type inProcess struct {
@@ -18,7 +19,7 @@ type inProcess struct {
 func (b inProcess) send(ctx context.Context, name string, do func(context.Context) (driver.Grant, error)) (driver.Grant, error) {
 	deadline, bounded := ctx.Deadline()
 	return Send(ctx, b.injector, Request[driver.Grant]{Name: name, inProcess: true, Do: func(ctx context.Context) (driver.Grant, error) {
-		if bounded { // a late call has the deadline of its caller
+		if bounded { // a delayed call keeps its caller's deadline
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithDeadline(ctx, deadline)
 			defer cancel()
@@ -51,7 +52,7 @@ func (b inProcess) Revoke(ctx context.Context, key, id string, n driver.Notice) 
 	return err
 }
 
-// Wait implements driver.Backend. If its return is dropped, the waiter sleeps on.
+// Wait implements driver.Backend. If the injector drops the wake-up, Wait blocks until ctx is done.
 func (b inProcess) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError) error {
 	stream := b.injector.Stream()
 	err := b.Backend.Wait(ctx, c, h)

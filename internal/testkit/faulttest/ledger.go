@@ -19,11 +19,11 @@ type hold struct {
 	lease *pawl.Lease
 	err   error
 
-	// These are guarded by the mutex of the ledger.
+	// These are guarded by the ledger's mutex.
 	token  uint64
-	writer bool // it asked for all of the key
-	shared bool // readers may hold beside it
-	ended  bool // its holder does not rely on it any more, or somebody forces it
+	writer bool // it requested the key exclusively
+	shared bool // readers may hold the key alongside it
+	ended  bool // its holder no longer relies on it, or it is being force-released
 }
 
 // granted reports whether h has got its lease.
@@ -36,7 +36,7 @@ func (h *hold) granted() bool {
 	}
 }
 
-// A ledger has the grants of one play, and judges each new one.
+// A ledger records the grants of one play, and checks each new one.
 type ledger struct {
 	fencing bool
 
@@ -51,7 +51,7 @@ func (l *ledger) ask(name, key string, writer bool) *hold {
 	return &hold{name: name, key: key, writer: writer, shared: !writer, asked: len(l.grants), decided: make(chan struct{})}
 }
 
-// grant judges the grant of h against all earlier ones.
+// grant records the grant of h, and checks it against all earlier ones for exclusion and token order.
 func (l *ledger) grant(h *hold, token uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -63,7 +63,7 @@ func (l *ledger) grant(h *hold, token uint64) {
 		if !old.ended && !(old.shared && h.shared) {
 			l.findings = append(l.findings, fmt.Sprintf("two holders: %s has got the key, and %s still has it", h.name, old.name))
 		}
-		// Two readers that asked at the same time may hear of their grants in any order.
+		// Two readers that acquire concurrently may receive their grants in either order.
 		ordered := old.writer || h.writer || i < h.asked
 		if l.fencing && (token == oldToken || ordered && token < oldToken) {
 			l.findings = append(l.findings, fmt.Sprintf("tokens don't rise: %s has got %d after %s got %d", h.name, token, old.name, oldToken))
@@ -72,7 +72,7 @@ func (l *ledger) grant(h *hold, token uint64) {
 	h.token, l.grants = token, append(l.grants, h)
 }
 
-// end notes that h is over, and reports whether that is news.
+// end marks h as ended, and reports whether it was still active.
 func (l *ledger) end(h *hold) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -93,7 +93,7 @@ func (l *ledger) report(finding string) {
 	l.findings = append(l.findings, finding)
 }
 
-// found returns the broken promises, or "".
+// found returns the violated guarantees, one per line, or "" if there are none.
 func (l *ledger) found() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -5,15 +5,15 @@ import (
 	"slices"
 )
 
-// A stall is a request or an answer that stands still, while its backend waits for it.
+// A stall is a request or a response that is paused while its backend waits for it.
 type stall struct {
 	fault fault
-	ctx   context.Context // ends with the stall
+	ctx   context.Context // done when the stall ends
 	end   context.CancelFunc
 }
 
-// stall tells the balancer to leave the call. It returns when a later call was granted, or at the
-// end of the step. That call may have to wait for this one, so there is a limit.
+// stall tells the balancer to abandon the call, and blocks until a later call is granted or the step
+// ends. The later call may have to wait for this one, so the stall lasts at most stallLimit.
 func (in *Injector) stall(f fault, name string) {
 	ctx, end := context.WithTimeout(context.Background(), stallLimit)
 	defer end()
@@ -27,7 +27,7 @@ func (in *Injector) stall(f fault, name string) {
 	in.logf("  the slow %s goes on", name)
 }
 
-// stalls reports whether something stands still because of one of the faults.
+// stalls reports whether a stall from one of the faults is in progress.
 func (in *Injector) stalls(faults ...fault) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()

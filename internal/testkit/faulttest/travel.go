@@ -9,7 +9,7 @@ import (
 	"github.com/pawlock/pawl"
 )
 
-// repeatedAcquire sends one acquire twice, and then renews with the first answer.
+// repeatedAcquire sends the same acquire twice, and then renews with the first grant.
 func repeatedAcquire(p *play) {
 	c := p.newCaller()
 	p.step("acquire", c.get)
@@ -33,7 +33,7 @@ func repeatedRelease(p *play) {
 	p.release(next)
 }
 
-// repeatedWait takes a place in the queue through one backend, and the key through the other.
+// repeatedWait joins the queue through one backend, and gets the key through the other.
 func repeatedWait(p *play) {
 	first, c := p.acquire(p.rival, writer), p.newCaller()
 	p.step("wait", func() { // one step, so that the grant can overtake a slow request
@@ -45,10 +45,12 @@ func repeatedWait(p *play) {
 	c.giveBack()
 }
 
-// repeatedTry finds the key held, and so leaves the queue. A copy of that request finds the key free.
+// repeatedTry sends a try for a queued claim, which finds the key held and so leaves the queue. A
+// duplicate of that request then finds the key free.
 func repeatedTry(p *play) { tryTwice(p, p.balancer.stay) }
 
-// repeatedTryElsewhere is the same, but one backend gives up the place that the other has made.
+// repeatedTryElsewhere is like repeatedTry, but the claim joins the queue through one backend and
+// leaves it through the other.
 func repeatedTryElsewhere(p *play) { tryTwice(p, func() {}) }
 
 func tryTwice(p *play, afterJoin func()) {
@@ -57,7 +59,7 @@ func tryTwice(p *play, afterJoin func()) {
 	afterJoin()
 	c.claim.Queue = false
 	p.step("try", func() {
-		_ = p.call(c.sendAcquire) // the ledger judges a grant
+		_ = p.call(c.sendAcquire) // if this is granted, the ledger reports it
 		p.release(first)
 		c.get()
 	})
@@ -108,7 +110,8 @@ func detachAndResume(p *play) {
 	p.release(h)
 }
 
-// oldHandle resumes the handle of a writer that has become a reader, beside another reader.
+// oldHandle downgrades a writer, lets another reader in, and then resumes the handle from before the
+// downgrade, which must fail.
 func oldHandle(p *play) {
 	h := p.acquire(p.subject, writer)
 	old := p.detach(h)
@@ -160,7 +163,7 @@ func (p *play) detach(h *hold) (handle string) {
 	return handle
 }
 
-// resume gives h the lease of handle.
+// resume resumes handle, and stores the new lease in h.
 func (p *play) resume(h *hold, handle string) {
 	p.keep(h, "resumes", func(ctx context.Context) (err error) {
 		h.lease, err = p.subject.Resume(ctx, handle)
@@ -168,7 +171,7 @@ func (p *play) resume(h *hold, handle string) {
 	})
 }
 
-// letTimePass uses up a part of the TTL, if the time is virtual. No renewal is due so early.
+// letTimePass sleeps for a tenth of the TTL if the clock is virtual. No renewal is due that early.
 func (p *play) letTimePass() {
 	if p.virtual {
 		time.Sleep(p.ttl / 10)

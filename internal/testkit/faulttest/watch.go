@@ -1,6 +1,6 @@
 package faulttest
 
-// Watch calls the method Watch of a record.Watcher, and passes its events through in.
+// Watch calls watch, the Watch method of a record.Watcher, and passes its events through the injector.
 func Watch(in *Injector, watch func(key, id string) (<-chan struct{}, func()), key, id string) (<-chan struct{}, func()) {
 	sent, stop := watch(key, id)
 	if sent == nil {

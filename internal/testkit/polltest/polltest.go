@@ -1,4 +1,4 @@
-// Package polltest lets a test wait for a condition that nothing announces.
+// Package polltest lets a test wait for a condition by polling it.
 package polltest
 
 import (
@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// limit only catches a hang. It is no measure of speed.
+// limit is only there to catch a hang. It does not assert anything about speed.
 const limit = 2 * time.Minute
 
-// WhileMoving returns a context for work of many steps, which ends with the test, or if moved
-// is not called for two minutes. So it catches a hang, however slow the machine is.
+// WhileMoving returns a context for work with many steps. The context is cancelled when the test ends,
+// or if moved is not called for two minutes. That catches a hang without failing on a slow machine.
 func WhileMoving(t testing.TB) (ctx context.Context, moved func()) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	timer := time.AfterFunc(limit, func() { cancel(errors.New("nothing has moved for two minutes")) })
@@ -40,7 +40,7 @@ func Until(t testing.TB, what string, done func() bool) {
 func UntilNil(t testing.TB, what string, done func() error) {
 	t.Helper()
 	for began := time.Now(); ; {
-		waited := time.Since(began) // before the call, so that one more call follows any pause
+		waited := time.Since(began) // read before the call, so that done is called once more after any pause
 		err := done()
 		if err == nil {
 			return
@@ -48,7 +48,7 @@ func UntilNil(t testing.TB, what string, done func() error) {
 		if waited > limit {
 			t.Fatalf("waited %v in vain for %s: %v", limit, what, err)
 		}
-		// A short wait ends soon, and a long one takes little processor time.
+		// Back off, so that a short wait returns quickly and a long one uses little CPU.
 		time.Sleep(min(time.Millisecond+waited/20, 50*time.Millisecond))
 	}
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// answer returns the store's first answer to call. On a virtual clock no answer is late.
+// answer is [polltest.Answer]: it retries call after a timeout. On a virtual clock no response is
+// late, so it calls only once.
 func (s *stage) answer(ctx context.Context, call func() error) error {
 	if s.virtual {
 		return call()
@@ -17,7 +18,8 @@ func (s *stage) answer(ctx context.Context, call func() error) error {
 	return polltest.Answer(ctx, call)
 }
 
-// grant is answer for one attempt at a key that must have room.
+// grant is like answer, but uses [polltest.Grant], for an attempt to acquire a key that should be
+// available.
 func (s *stage) grant(ctx context.Context, attempt func() error) error {
 	if s.virtual {
 		return attempt()
@@ -28,13 +30,13 @@ func (s *stage) grant(ctx context.Context, attempt func() error) error {
 // A releaser is a lease of one key, or of several.
 type releaser interface{ Release(context.Context) error }
 
-// released returns the store's first answer to the release of lease.
+// released releases lease, retrying after a timeout, and returns the result.
 func (s *stage) released(lease releaser) error {
 	return s.answer(s.ctx, func() error { return lease.Release(s.ctx) })
 }
 
-// done returns err, which is that of a Do whose function has not failed. If the release of
-// its lease had no answer, done returns that answer.
+// done takes the error of a Do whose function succeeded. If that error is a timeout of the release,
+// done retries the release and returns its result. Otherwise it returns err.
 func (s *stage) done(lease releaser, err error) error {
 	if !s.virtual && polltest.Unanswered(err) {
 		return s.released(lease)
@@ -42,8 +44,8 @@ func (s *stage) done(lease releaser, err error) error {
 	return err
 }
 
-// once makes one call of o.Do, with a function that calls run. If it is not called because the
-// period is used up, the error is ErrHeld.
+// once calls o.Do once, with a function that calls run. It returns ErrHeld if the function was skipped
+// because the period is used up.
 func (s *stage) once(o *pawl.Once, run func()) error {
 	var lease *pawl.Lease
 	ran, err := o.Do(s.ctx, func(_ context.Context, l *pawl.Lease) error {
@@ -62,9 +64,9 @@ func (s *stage) once(o *pawl.Once, run func()) error {
 	return err
 }
 
-// mustRun returns the error of the first call of o.Do that runs f.
+// mustRun retries o.Do, as grant does, until it runs f. It returns the results of the last call.
 func (s *stage) mustRun(o *pawl.Once, f func(context.Context, *pawl.Lease) error) (ran bool, err error) {
-	_ = s.grant(s.ctx, func() error { // err has the outcome
+	_ = s.grant(s.ctx, func() error { // the outcome is in ran and err
 		switch ran, err = o.Do(s.ctx, f); {
 		case ran:
 			return nil
@@ -76,7 +78,7 @@ func (s *stage) mustRun(o *pawl.Once, f func(context.Context, *pawl.Lease) error
 	return ran, err
 }
 
-// closedEarly reports whether err says only that Close has stopped waiting for a slow store.
+// closedEarly reports whether err says only that Close timed out on a slow store.
 func (s *stage) closedEarly(err error) bool {
 	return !s.virtual && (polltest.Unanswered(err) || strings.Contains(err.Error(), "did not confirm every release"))
 }

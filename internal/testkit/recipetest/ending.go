@@ -11,7 +11,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// askRelease: a holder is asked, and lets go when it can.
+// askRelease checks that a holder receives a release request, and keeps the lock until it releases it.
 func askRelease() []check {
 	return []check{
 		{"the_holder_hears_who_and_why", func(s *stage) {
@@ -64,7 +64,7 @@ func askRelease() []check {
 	}
 }
 
-// forceRelease: a holder is put out, and stays out.
+// forceRelease checks that a force-released holder loses the lock, and can't get it back by renewing.
 func forceRelease() []check {
 	return []check{
 		{"it_sticks_and_the_next_holds_at_once", func(s *stage) {
@@ -109,7 +109,7 @@ func forceRelease() []check {
 				s.Errorf("notice: got %+v, want who, why and when", n)
 			}
 			if err := s.b.ForceRelease(s.ctx, s.key("k"), lease.ID(), "again"); !errors.Is(err, pawl.ErrLost) {
-				s.Errorf("forcing who holds no more: got %v, want ErrLost", err) // no crash, and nobody else
+				s.Errorf("forcing who holds no more: got %v, want ErrLost", err)
 			}
 		}},
 	}
@@ -123,7 +123,7 @@ func (s *stage) wantForced(err error, what string) {
 	}
 }
 
-// grace: a delay after an unclean end, and after no other.
+// grace checks that Grace delays the next holder after a crash, but not after a release.
 func grace() []check {
 	return []check{
 		{"after_a_crash_and_not_after_a_release", func(s *stage) {
@@ -148,7 +148,7 @@ func grace() []check {
 	}
 }
 
-// maxHold: a hold ends, however well it is renewed.
+// maxHold checks that a lease ends after MaxHold even if its renewals succeed.
 func maxHold() []check {
 	return []check{
 		{"ends_although_it_is_renewed", func(s *stage) {
@@ -175,13 +175,13 @@ func maxHold() []check {
 	}
 }
 
-// once: one run in a period, be it released, or be its process dead.
+// once checks that a job runs once per period, whether its process releases the lock or crashes.
 func once() []check {
 	return []check{
 		{"one_of_many_runs", func(s *stage) {
 			key := s.key("k")
 			var runs atomic.Int32
-			var doubt atomic.Bool // an attempt had no answer
+			var doubt atomic.Bool // an attempt timed out
 			var all sync.WaitGroup
 			for i := range 8 {
 				c := []*pawl.Client{s.a, s.b}[i%2]
@@ -195,7 +195,7 @@ func once() []check {
 				})
 			}
 			all.Wait()
-			if runs.Load() == 0 && doubt.Load() { // that attempt may have won, and is withdrawn
+			if runs.Load() == 0 && doubt.Load() { // the timed-out attempt may have been granted, and is being withdrawn
 				polltest.UntilNil(s.T, "a run", func() error { return s.once(s.a.Once(key, 30*time.Second), func() { runs.Add(1) }) })
 			}
 			if n := runs.Load(); n != 1 {
@@ -209,7 +209,7 @@ func once() []check {
 				s.Fatalf("the first: got %v, want a run", err)
 			}
 			s.sleeps()
-			s.release(s.acquire(s.b.Once(s.key("k"), period).Lock())) // which waits in no queue
+			s.release(s.acquire(s.b.Once(s.key("k"), period).Lock())) // waits without a place in the queue
 			s.notBefore(time.Now(), began, period, "the next")
 		}},
 		{"others_see_that_it_is_done", func(s *stage) {
@@ -228,11 +228,11 @@ func once() []check {
 		{"a_crash_uses_it_up", func(s *stage) {
 			period := shortTTL
 			c, line := s.severable(&pawl.Options{Label: "crashes"})
-			s.available(c.Mutex(s.key("k")), 1) // it is connected before its one attempt
+			s.available(c.Mutex(s.key("k")), 1) // connect before the single attempt
 			began := time.Now()
 			ran, err := s.mustRun(c.Once(s.key("k"), period), func(context.Context, *pawl.Lease) error {
 				line.cut()
-				return pawl.ErrRetry // the store never hears of it
+				return pawl.ErrRetry // the release never reaches the store
 			})
 			if !ran {
 				s.Fatalf("the first: got %v, want a run", err)

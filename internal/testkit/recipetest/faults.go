@@ -15,11 +15,12 @@ import (
 	"github.com/pawlock/pawl/driver/history"
 )
 
-// Faults makes faults happen to a real store for d, one at a time, with pauses of up to
-// between. Meanwhile all clients want the same two locks. Each fault is over when it returns.
+// Faults injects random faults into a real store for the duration d, one at a time, with random pauses
+// of up to the duration between. Meanwhile all clients contend for the same two locks. Each function
+// in faults must undo its fault before it returns.
 //
-// The test fails if too many clients held a lock at once, or if a token did not rise. It also
-// fails if a client can't have a lock afterwards.
+// The test fails if a lock had too many concurrent holders, if a token did not increase, or if a
+// client can't acquire a lock afterwards.
 func Faults(t *testing.T, d, between time.Duration, clients []*pawl.Client, faults map[string]func()) {
 	t.Helper()
 	var (
@@ -75,7 +76,7 @@ func hold(ctx context.Context, client *pawl.Client, key string, units int, saw *
 	h := saw.Granted(c, sent, time.Now())
 	work := 50 * time.Millisecond
 	if rand.IntN(10) == 0 {
-		work = 4 * time.Second // the lease must be renewed
+		work = 4 * time.Second // long enough to need a renewal
 	}
 	for done := time.Now().Add(rand.N(work)); ; time.Sleep(rand.N(10 * time.Millisecond)) {
 		now := time.Now()

@@ -1,9 +1,9 @@
-// Package recipetest tests the recipes of pawl on a store: what somebody builds
-// from locks, as package drivertest tests what locks are built from. Each
-// backend runs it, so that a recipe is known to hold wherever its store can.
+// Package recipetest tests pawl's recipes, such as semaphores, elections and Once, on a store. Package
+// drivertest tests the driver contract below them. Every backend runs this suite, so each recipe is
+// tested on every store that supports it.
 //
-// The suite also tests locks that a store refuses to keep. The recipe must return
-// ErrUnsupported and do nothing, instead of working almost.
+// If a store does not support a kind of lock, the suite checks that the recipe returns ErrUnsupported
+// and changes nothing, instead of partly working.
 //
 // [Faults] tests locks while a real store fails.
 package recipetest
@@ -25,17 +25,16 @@ import (
 
 // A Harness is a store to run the recipes on.
 type Harness struct {
-	// New readies a store for t, new or one that other tests use at the same
-	// time, and returns a func that connects to it: each call is another
-	// process. The suite closes what it gets.
+	// New prepares a store for t, and returns a func that connects to it. Each connection represents
+	// another process. The store may be shared with concurrent tests. The suite closes the backends.
 	New func(t *testing.T) (connect func() driver.Backend)
 
-	// Wrap runs one check, in a bubble say. Without it the recipes are tested
+	// Wrap runs one check, for example in a synctest bubble. If it is nil, the recipes are tested
 	// concurrently, on the real clock.
 	Wrap func(t *testing.T, check func(*testing.T))
 
-	// TTL sets the pace of the suite: periods, graces and limits are multiples of it. The
-	// store must be able to keep a claim for so short a time. Default 2s.
+	// TTL sets the pace of the suite: periods, graces and limits are multiples of it. The store must
+	// support a TTL this short. The default is 2s.
 	TTL time.Duration
 }
 
@@ -46,22 +45,22 @@ func Run(t *testing.T, h Harness) {
 	}
 	var running sync.WaitGroup
 	defer running.Wait()
-	awake := make(chan struct{}, 3) // more would only slow each other's requests
+	awake := make(chan struct{}, 3) // more active checks would only slow each other's requests
 	for _, r := range recipes() {
 		if h.Wrap != nil {
 			t.Run(r.name, func(t *testing.T) { r.run(t, h, awake) })
 			continue
 		}
-		running.Go(func() { // most of the time is spent asleep
+		running.Go(func() { // the checks mostly sleep
 			t.Run(r.name, func(t *testing.T) { r.run(t, h, awake) })
 		})
 	}
 }
 
-// A recipe is something built from locks, and how it is tested.
+// A recipe is a feature that is built from locks, with its checks.
 type recipe struct {
 	name   string
-	shares bool // of a kind that a store without shares refuses
+	shares bool // it needs shared locks, which some stores don't support
 	checks []check
 }
 
@@ -89,7 +88,8 @@ func recipes() []recipe {
 	}
 }
 
-// run runs the checks one after the other, but does not wait for one that sleeps.
+// run starts the checks in order. It starts the next one when the previous one has finished or has
+// called sleeps.
 func (r recipe) run(t *testing.T, h Harness, awake chan struct{}) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -118,22 +118,22 @@ func (r recipe) run(t *testing.T, h Harness, awake chan struct{}) {
 	}
 }
 
-// A stage is where one check takes place: clients on one store.
+// A stage holds the state of one check: its store and its clients.
 type stage struct {
 	*testing.T
 	connect func() driver.Backend
 	ttl     time.Duration
-	ctx     context.Context // ends if nothing is acquired or released for long
-	moved   func()          // puts that off
+	ctx     context.Context // cancelled if nothing is acquired or released for a long time
+	moved   func()          // restarts the timeout of ctx
 	prefix  string
-	virtual bool // the clock, so nothing pauses
+	virtual bool // the clock is virtual, so there are no pauses
 	traits  driver.Traits
-	sleeps  func()       // lets the next check begin
-	a, b    *pawl.Client // of two processes
+	sleeps  func()       // called before a long sleep, to let the next check start
+	a, b    *pawl.Client // two clients, as if in different processes
 }
 
-// shortTTL is for leases that a check outlasts. They survive a machine that stands still for
-// some seconds, so every error is a failure.
+// shortTTL is for checks that last longer than a lease's TTL. It is long enough to survive a machine
+// pause of several seconds, so the checks can treat every error as a failure.
 const shortTTL = 10 * time.Second
 
 var stages atomic.Int64
@@ -149,8 +149,8 @@ func newStage(t *testing.T, h Harness) *stage {
 // key returns a key that no other check uses.
 func (s *stage) key(name string) string { return s.prefix + name }
 
-// client returns a client of a process of its own. Its leases last long, unless
-// opts says otherwise, and are renewed often: notices come with renewals.
+// client returns a client with its own backend, like another process. Unless opts sets a TTL, its
+// leases are long and are renewed every second, because notices arrive with renewals.
 func (s *stage) client(opts *pawl.Options) *pawl.Client {
 	s.Helper()
 	if opts.TTL == 0 {
@@ -160,13 +160,13 @@ func (s *stage) client(opts *pawl.Options) *pawl.Client {
 	return c
 }
 
-// severable returns a client with shortTTL, unless opts has another,
-// and the line between it and the store.
+// severable returns a client and its connection to the store, which a check can cut. The TTL is
+// shortTTL unless opts sets another.
 func (s *stage) severable(opts *pawl.Options) (*pawl.Client, *wire) {
 	s.Helper()
 	granted := func() {}
 	if opts.TTL == 0 {
-		opts.TTL, granted = shortTTL, s.sleeps // the check waits for that TTL to pass
+		opts.TTL, granted = shortTTL, s.sleeps // the check will wait for that TTL to pass
 	}
 	b := newWire(s.connect(), granted)
 	s.traits = b.Traits()
@@ -185,8 +185,8 @@ func (s *stage) severable(opts *pawl.Options) (*pawl.Client, *wire) {
 	return c, b
 }
 
-// refusesShares reports whether the store keeps exclusive claims only, having
-// checked that it says so.
+// refusesShares reports whether the store supports only exclusive locks. If so, it checks that all
+// requests for shares fail with ErrUnsupported and leave nothing behind.
 func (s *stage) refusesShares() bool {
 	s.Helper()
 	_, err := polltest.Value(s.ctx, s.answer, s.a.ReadLock(s.key("probe")).TryAcquire)
@@ -252,7 +252,8 @@ func (s *stage) empty(key string) {
 	})
 }
 
-// waiting returns once n claims wait for key, where the store has them in the queue.
+// waiting blocks until n claims are queued for key. On a store without a queue, it returns
+// immediately.
 func (s *stage) waiting(key string, n int) {
 	s.Helper()
 	if !s.traits.Fair {
@@ -264,7 +265,7 @@ func (s *stage) waiting(key string, n int) {
 	})
 }
 
-// receive returns what comes on ch.
+// receive returns the next value from ch, or fails the test if the check hangs.
 func receive[T any](s *stage, ch <-chan T, what string) T {
 	s.Helper()
 	select {
@@ -276,7 +277,7 @@ func receive[T any](s *stage, ch <-chan T, what string) T {
 	}
 }
 
-// A got is what became of an acquire.
+// A got is the result of an acquire.
 type got struct {
 	who   string
 	lease *pawl.Lease
@@ -284,7 +285,7 @@ type got struct {
 	at    time.Time
 }
 
-// start acquires l in the background, as who.
+// start acquires l in a goroutine, and sends the result, labelled who, on the channel to.
 func (s *stage) start(who string, l *pawl.Lock, to chan<- got) {
 	go func() {
 		lease, err := l.Acquire(s.ctx)
@@ -292,7 +293,7 @@ func (s *stage) start(who string, l *pawl.Lock, to chan<- got) {
 	}()
 }
 
-// next returns the acquire that is granted next.
+// next returns the lease of the next result from start, which must be labelled want.
 func (s *stage) next(from <-chan got, want string) *pawl.Lease {
 	s.Helper()
 	g := receive(s, from, "the grant of "+want)
@@ -302,8 +303,8 @@ func (s *stage) next(from <-chan got, want string) *pawl.Lease {
 	return g.lease
 }
 
-// renewing returns a client with shortTTL, and a time after which the store would have ended
-// a lease of it without renewals.
+// renewing returns a client with shortTTL, and a duration after which its leases would have expired
+// without renewals.
 func (s *stage) renewing() (*pawl.Client, time.Duration) {
 	s.Helper()
 	c, _ := s.severable(&pawl.Options{Label: "renews", RenewEvery: shortTTL / 5})
@@ -319,10 +320,10 @@ func (s *stage) notBefore(at, start time.Time, d time.Duration, what string) {
 	}
 }
 
-// A wire is the line between one client and the store.
+// A wire is one client's connection to the store, which a check can cut.
 type wire struct {
 	backendtest.Faulty
-	mute atomic.Bool // the answer to the next release is lost
+	mute atomic.Bool // lose the response to the next release
 }
 
 var errCut = errors.New("the line to the store is cut")
@@ -346,5 +347,5 @@ func newWire(b driver.Backend, granted func()) *wire {
 	return w
 }
 
-// cut lets no claim get through any more, until Heal.
+// cut makes all acquires, renewals and releases fail until Heal is called.
 func (w *wire) cut() { w.Fail(errCut, backendtest.Acquire, backendtest.Renew, backendtest.Release) }

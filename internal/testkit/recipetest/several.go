@@ -10,7 +10,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// multi: several keys, all or none.
+// multi checks that a Multi acquires all of its keys or none.
 func multi() []check {
 	return []check{
 		{"opposite_orders_make_progress", func(s *stage) {
@@ -115,7 +115,7 @@ func multi() []check {
 	}
 }
 
-// reentrant: code within a lease acquires the same lock, and has the same hold.
+// reentrant checks that a nested acquire of the same lock shares the outer lease's claim.
 func reentrant() []check {
 	return []check{
 		{"the_same_token_and_one_release", func(s *stage) {

@@ -10,7 +10,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// semaphore: permits that renew themselves and survive a crash of who holds one.
+// semaphore checks that permits are counted correctly, and that a crashed holder's permit becomes
+// free.
 func semaphore() []check {
 	return []check{
 		{"a_crash_gives_the_permit_back", func(s *stage) {
@@ -66,7 +67,8 @@ func semaphore() []check {
 		}},
 		{"free_permits_are_counted", func(s *stage) {
 			const n, held = 130, 110 // more than Inspect returns
-			// One after the other, and seldom renewed: no crowd is needed to count.
+			// Acquire the permits sequentially and renew them rarely, because counting them needs no
+			// load.
 			sem := s.client(&pawl.Options{Label: "many", TTL: 30 * time.Second}).Semaphore(s.key("k"), n)
 			leases := make([]*pawl.Lease, held)
 			for i := range leases {
@@ -119,7 +121,7 @@ func readersAndWriters() []check {
 			s.waiting(s.key("k"), 1)
 			s.start("reader", read, granted)
 			s.waiting(s.key("k"), 2)
-			s.start("second writer", s.a.WriteLock(s.key("k")), granted) // of another client: those of one hand over
+			s.start("second writer", s.a.WriteLock(s.key("k")), granted) // on the other client, or the first writer would hand over to it
 			s.waiting(s.key("k"), 3)
 			s.refuse(read, "a reader while a writer waits")
 			s.release(first)
@@ -165,7 +167,7 @@ func readersAndWriters() []check {
 			s.refuse(s.b.WriteLock(s.key("k")), "a writer among readers")
 			time.Sleep(shortTTL)
 			polltest.Until(s.T, "the end of the reader that crashed", func() bool {
-				s.refuse(s.b.WriteLock(s.key("k")), "a writer beside a reader") // on ZooKeeper an attempt ends dead claims
+				s.refuse(s.b.WriteLock(s.key("k")), "a writer beside a reader") // on ZooKeeper, an attempt removes expired claims
 				st, err := s.b.Inspect(s.ctx, s.key("k"))
 				return err == nil && len(st.Holders) == 1
 			})
@@ -175,7 +177,7 @@ func readersAndWriters() []check {
 	}
 }
 
-// weighted: claims of different size on one key.
+// weighted checks claims of different weights on one key.
 func weighted() []check {
 	return []check{
 		{"as_many_units_as_there_are", func(s *stage) {

@@ -1,5 +1,6 @@
-// Package s3test is a server in memory that answers as the manual of Amazon S3 says. Tests use it in
-// virtual time, and for faults that no real server shows on demand. It checks no signature.
+// Package s3test is an in-memory server that behaves as the Amazon S3 documentation describes. Tests
+// use it with a virtual clock, and for faults that no real server produces on demand. It does not
+// check signatures.
 package s3test
 
 import (
@@ -18,10 +19,10 @@ import (
 	"time"
 )
 
-// URL is that of the only bucket, for a client whose transport is the [Server].
+// URL is the URL of the only bucket, for a client whose transport is the [Server].
 const URL = "http://s3.test/locks"
 
-// A Server has the bucket "locks". The zero value is ready, and empty.
+// A Server serves the bucket "locks". The zero value is an empty server that is ready to use.
 type Server struct {
 	mu       sync.Mutex
 	objects  map[string][]byte // guarded by mu
@@ -65,7 +66,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func etag(data []byte) string { return fmt.Sprintf(`"%x"`, md5.Sum(data)) }
 
-// pageSize is small, so that most tests of lists get several pages.
+// pageSize is small, so that most tests of listings get several pages.
 const pageSize = 7
 
 func (s *Server) list(w http.ResponseWriter, r *http.Request) {
@@ -76,7 +77,7 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) {
 		IsTruncated           bool
 		NextContinuationToken string `xml:",omitempty"`
 	}
-	const mark = "+/= " // a token of AWS has the first three
+	const mark = "+/= " // real AWS tokens contain the first three characters
 	query := r.URL.Query()
 	for _, name := range slices.Sorted(maps.Keys(s.objects)) {
 		rest, ok := strings.CutPrefix(name, query.Get("prefix"))
@@ -92,10 +93,10 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) {
 	xml.NewEncoder(w).Encode(page)
 }
 
-// Secret stands in the body of each error, where AWS may quote the session token.
+// Secret appears in the body of each error, at the place where AWS may quote the session token.
 const Secret = "MARKER"
 
-// Fail answers with an error of S3.
+// Fail writes an S3 error response.
 func Fail(w http.ResponseWriter, status int, code string) {
 	w.WriteHeader(status)
 	fmt.Fprintf(w, "%s<Error><Code>%s</Code><Message>It is so.</Message><Token-0>%s</Token-0></Error>", xml.Header, code, Secret)
@@ -114,12 +115,12 @@ func (s *Server) Objects(prefix string) map[string]string {
 	return found
 }
 
-// Set writes an object, whatever was there.
+// Set creates or overwrites an object.
 func (s *Server) Set(name, content string) {
 	s.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPut, URL+"/"+name, strings.NewReader(content)))
 }
 
-// Requests returns how many reads and writes have come since the last call.
+// Requests returns the number of reads and writes since it was last called.
 func (s *Server) Requests() (gets, puts int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,7 +128,7 @@ func (s *Server) Requests() (gets, puts int) {
 	return s.requests[http.MethodGet], s.requests[http.MethodPut]
 }
 
-// A Transport is a function as an http.RoundTripper.
+// A Transport adapts a function to http.RoundTripper.
 type Transport func(*http.Request) (*http.Response, error)
 
 // RoundTrip implements http.RoundTripper.
@@ -143,7 +144,8 @@ func Client(h http.Handler) *http.Client {
 	})}
 }
 
-// Prepare reads r, and returns a function that lets h answer it. The function can be called often, and late.
+// Prepare reads the body of r, and returns a function that passes the request to h. That function can
+// be called later, and more than once.
 func Prepare(h http.Handler, r *http.Request) func() *http.Response {
 	var body []byte
 	if r.Body != nil {

@@ -8,15 +8,15 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// Try returns the store's first answer to a TryAcquire.
+// Try calls TryAcquire, and retries it after a timeout.
 func Try(ctx context.Context, l *pawl.Lock) (*pawl.Lease, error) { return answer(ctx, l.TryAcquire) }
 
-// Release returns the store's first answer to the release of lease.
+// Release releases lease, and retries after a timeout.
 func Release(ctx context.Context, lease *pawl.Lease) error {
 	return polltest.Answer(ctx, func() error { return lease.Release(ctx) })
 }
 
-// Do is [pawl.Lock.Do], but waits for the store's answers however late they come.
+// Do is like [pawl.Lock.Do], but retries the acquire and the release after a timeout.
 func Do(ctx context.Context, l *pawl.Lock, f func(context.Context, *pawl.Lease) error) error {
 	lease, err := answer(ctx, l.Acquire)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Closed checks that every call fails with ErrClosed after closeClient has closed the user's
-// client, on which b works. Each error must also be all of the causes.
+// Closed checks that every call fails with ErrClosed after closeClient has closed the store client
+// that b uses. Each error must also match all of the causes.
 func Closed(t *testing.T, b driver.Backend, closeClient func(), causes ...error) {
 	t.Helper()
 	c, err := pawl.New(b, &pawl.Options{TTL: time.Hour})

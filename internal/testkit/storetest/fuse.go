@@ -7,17 +7,17 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A fuse carries the connections of one client, and blows at a chosen request. From then on
-// nothing passes, not even that the client hangs up: the servers keep open, silent connections.
-// A request is what one read from the client brings.
+// A fuse proxies the connections of one client, and blows at a chosen request. From then on it
+// forwards nothing, not even the client's disconnect, so the servers keep open, silent connections.
+// Each read from the client counts as one request.
 type fuse struct {
 	proxies []*testserver.Proxy
-	addrs   []string      // for the client, one for each server
-	blown   chan struct{} // closed when it falls silent
+	addrs   []string      // the addresses for the client, one for each server
+	blown   chan struct{} // closed when the fuse blows
 
 	mu       sync.Mutex
-	requests int  // that have passed since arm; guarded by mu
-	limit    int  // of requests, 0 for none; guarded by mu
+	requests int  // the requests since arm; guarded by mu
+	limit    int  // the most requests to forward, or 0 for no limit; guarded by mu
 	silent   bool // guarded by mu
 }
 
@@ -33,7 +33,8 @@ func newFuse(t *testing.T, servers []string) *fuse {
 	return f
 }
 
-// arm lets limit more requests pass. It returns how many have passed since the last call.
+// arm makes the fuse blow after limit more requests, or never if limit is 0. It returns the number of
+// requests since the last call.
 func (f *fuse) arm(limit int) (passed int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -47,8 +48,8 @@ func (f *fuse) blow() {
 	f.fallSilent()
 }
 
-// count blows the fuse at the first request past the limit. It also silences a connection that
-// is made later, before its first data passes.
+// count blows the fuse at the first request past the limit. It also silences a connection that is
+// opened later, before any of its data is forwarded.
 func (f *fuse) count(dir testserver.Direction) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -76,7 +77,7 @@ func (f *fuse) intact() bool {
 	return !f.silent
 }
 
-// mend closes all connections and welcomes new ones, so that the client can close quickly.
+// mend closes all connections and accepts new ones, so that the client can close quickly.
 func (f *fuse) mend() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -16,7 +16,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// busy checks that a key that is held is ErrHeld, for one attempt and for a wait that ends.
+// busy checks that a held key gives ErrHeld, both for TryAcquire and for an Acquire that times out or
+// is cancelled.
 func busy(t *testing.T, connect func() driver.Backend) {
 	a, b := client(t, connect()), client(t, connect())
 	if _, err := answer(patient(t), a.Mutex("busy").Acquire); err != nil {
@@ -25,14 +26,14 @@ func busy(t *testing.T, connect func() driver.Backend) {
 	if _, err := Try(patient(t), b.Mutex("busy")); !errors.Is(err, pawl.ErrHeld) {
 		t.Errorf("one attempt: got %v, want ErrHeld", err)
 	}
-	// This wait ends by its deadline. If that comes before the store's first answer, the client
-	// can't know that the key is held.
+	// This wait times out. If that happens before the store's first response, the client can't know
+	// that the key is held.
 	var answered atomic.Bool
 	timed := b.With(pawl.Options{Wait: 250 * time.Millisecond, Observer: &pawl.Observer{Waiting: func(string, *pawl.HeldError) { answered.Store(true) }}})
 	if _, err := timed.Mutex("busy").Acquire(t.Context()); !errors.Is(err, pawl.ErrHeld) && (answered.Load() || !errors.Is(err, context.DeadlineExceeded)) {
 		t.Errorf("a wait until its deadline: got %v, want ErrHeld", err)
 	}
-	// This wait ends after the first answer, however long that takes.
+	// This wait is cancelled after the first response, however long that takes.
 	ctx, cancel := context.WithCancel(patient(t))
 	defer cancel()
 	told := b.With(pawl.Options{Observer: &pawl.Observer{Waiting: func(string, *pawl.HeldError) { cancel() }}})
@@ -41,8 +42,9 @@ func busy(t *testing.T, connect func() driver.Backend) {
 	}
 }
 
-// Down checks that servers that hang up, or say nothing, are told as an outage: not as busy,
-// lost, or refused for good. When they are back, the same client works again.
+// Down checks that the client reports an outage if the servers close their connections or stop
+// responding. It must not report a held key, a lost lease or a permanent error. When the servers are
+// back, the same client must work again.
 func Down(t *testing.T, s Server) {
 	for name, fail := range map[string]func(*testserver.Proxy){
 		"hangs up": func(p *testserver.Proxy) { p.Refuse(); p.Reset() },
@@ -102,15 +104,15 @@ func outage(t *testing.T, c *pawl.Client, lease *pawl.Lease) {
 	all.Wait()
 }
 
-// Refused checks that b, which its store refuses for good, says so at the first answer,
-// also to a caller that would wait. The error must be of the kind, and have the word in it.
+// Refused checks a backend that its store rejects permanently. Acquire and TryAcquire must fail at the
+// first response, without retrying. The error must match kind, and contain word.
 func Refused(t *testing.T, b driver.Backend, kind error, word string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(patient(t))
 	defer cancel()
 	lock := client(t, b).With(pawl.Options{Observer: &pawl.Observer{Trouble: func(op, _ string, err error) {
 		if op == "acquire" && !polltest.Unanswered(err) {
-			cancel() // the client is about to try again
+			cancel() // the client is about to retry
 		}
 	}}}).Mutex("refused")
 	for _, acquire := range []func(context.Context) (*pawl.Lease, error){lock.Acquire, lock.TryAcquire} {

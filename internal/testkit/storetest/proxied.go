@@ -9,8 +9,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// Proxied returns the server at addr as a store for package drivertest. Each backend has a proxy
-// of its own, so that the suite can stall it. connect gets the address of that proxy.
+// Proxied returns the server at addr as a store for package drivertest. Each backend gets its own
+// proxy, so that the suite can stall it. connect is called with the address of that proxy.
 func Proxied(t *testing.T, addr string, connect func(addr string) driver.Backend) drivertest.Store {
 	proxies := make(map[driver.Backend]*testserver.Proxy)
 	return drivertest.Store{

@@ -8,8 +8,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// LongQueue checks two clients of a store that keeps backlogs. The record lists only a part of
-// the waiters of a. Still b counts all, and comes after all.
+// LongQueue checks two clients of a store that keeps backlogs, so that the key's record lists only
+// some of client a's waiters. Client b must still count all of them, and be served after all of them.
 func LongQueue(t *testing.T, a, b driver.Backend) {
 	const waiters = 130
 	ids := driver.NewIdentity("queue")

@@ -14,17 +14,17 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A Rush is clients that lock and unlock one key without a pause.
+// A Rush is a group of clients that lock and unlock one key in a tight loop.
 type Rush struct {
 	Key      string
 	Capacity int           // each client wants one unit
-	Wait     time.Duration // after which a client leaves the queue, and joins it again; 0 for never
+	Wait     time.Duration // a client leaves the queue and rejoins it after this long; 0 for never
 
 	mu    sync.Mutex
-	locks []int // by client, since the last Count; guarded by mu
+	locks []int // the locks of each client since the last Count; guarded by mu
 }
 
-// Start gives each backend a client, and lets all run until stop is called.
+// Start creates a client for each backend, and runs them until stop is called.
 func (r *Rush) Start(t testing.TB, backends []driver.Backend) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
@@ -52,7 +52,8 @@ func (r *Rush) Start(t testing.TB, backends []driver.Backend) (stop func()) {
 	return func() { cancel(); all.Wait() }
 }
 
-// Count returns the locks of all clients since the last call, and the most of one client by the fewest.
+// Count returns the total number of locks since the last call, and the ratio of the highest count of
+// any client to the lowest.
 func (r *Rush) Count() (locks int, mostByFewest float64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -75,7 +76,8 @@ func (r *Rush) Hold(t testing.TB, b driver.Backend) driver.Claim {
 	return c
 }
 
-// SlowestRenewal renews held again and again for d. It gives a renewal up after 5 s.
+// SlowestRenewal renews the claim held repeatedly for the duration d, and returns the highest latency.
+// Each renewal times out after 5 s.
 func SlowestRenewal(t testing.TB, b driver.Backend, held driver.Claim, d time.Duration) (slowest time.Duration) {
 	t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
@@ -90,16 +92,17 @@ func SlowestRenewal(t testing.TB, b driver.Backend, held driver.Claim, d time.Du
 	return slowest
 }
 
-// A Connection is a client of a store, with connections of its own.
+// A Connection is a client of a store, with its own network connections.
 type Connection struct {
 	driver.Backend
 	Ping     func(context.Context) error
-	Requests func() int // sent so far; nil if each piece of data is one request
+	Requests func() int // the requests sent so far; if nil, each chunk of data counts as one
 }
 
-// BenchmarkRush measures the hand-overs of 8 and 32 clients, whose requests reach the server at addr
-// 5 ms late. Then it measures the renewals of a holder of a share, which holder connects, beside 8
-// such clients and beside 8 without a delay. Each case runs for 5 s in each iteration.
+// BenchmarkRush measures the throughput of one lock with 8 and 32 clients, whose requests to the
+// server at addr are delayed by 5 ms. It then measures the renewal latency of a share's holder,
+// connected by the function holder, while 8 clients contend for the other share, with and without that
+// delay. Each case runs for 5 s per iteration.
 func BenchmarkRush(b *testing.B, addr string, connect, holder func(b *testing.B, addr string) Connection) {
 	const period, delay = 5 * time.Second, 5 * time.Millisecond
 	for _, n := range []int{8, 32} {
@@ -109,7 +112,7 @@ func BenchmarkRush(b *testing.B, addr string, connect, holder func(b *testing.B,
 			trip := pingTime(b, connect(b, proxy.Addr))
 			r := &Rush{Key: b.Name(), Capacity: 1}
 			defer r.Start(b, backends)()
-			time.Sleep(2 * time.Second) // until all have connected and joined
+			time.Sleep(2 * time.Second) // let all clients connect and queue
 			r.Count()
 			before := requests()
 			for b.Loop() {
@@ -167,7 +170,7 @@ func connectMany(b *testing.B, n int, proxy *testserver.Proxy, connect func(*tes
 	}
 }
 
-// pingTime returns the median time of a ping, and closes c.
+// pingTime returns the median latency of a ping, and closes c.
 func pingTime(t testing.TB, c Connection) time.Duration {
 	defer c.Close()
 	times := make([]time.Duration, 41)

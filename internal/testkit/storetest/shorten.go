@@ -9,10 +9,11 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Shorten renews the claims that hold key for the client label with ttl, so that they soon run
-// out. A test lets a process acquire for long, kills or stops it, and then calls Shorten. So no
-// pause ends a claim too early, and the test does not wait for the long TTL. An empty label
-// stands for all clients.
+// Shorten renews the claims with which the client label holds key, with the given ttl, so that they
+// expire soon. An empty label matches all clients.
+//
+// A test lets a process acquire with a long TTL, kills or stops it, and then calls Shorten. That way a
+// pause can't expire the claim too early, and the test need not wait for the long TTL.
 func Shorten(t testing.TB, b driver.Backend, key, label string, ttl time.Duration) {
 	t.Helper()
 	state, err := b.Inspect(patient(t), key, driver.Unlimited)

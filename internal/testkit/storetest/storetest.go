@@ -1,4 +1,5 @@
-// Package storetest has short cases that every store must pass, under each setting of its server.
+// Package storetest has short test cases that every store must pass, in each configuration of its
+// server.
 package storetest
 
 import (
@@ -26,9 +27,9 @@ func Run(t *testing.T, connect func() driver.Backend) {
 
 // A Server is a store that clients reach over TCP.
 type Server struct {
-	Addrs   []string                                          // of its servers, as host:port
-	Connect func(t *testing.T, addrs []string) driver.Backend // a new client that talks only to addrs, which stand for Addrs
-	TTL     time.Duration                                     // of a client that vanishes. Default 1 s, or the store's least
+	Addrs   []string                                          // the store's servers, as host:port
+	Connect func(t *testing.T, addrs []string) driver.Backend // returns a new client that connects only to addrs, in place of Addrs
+	TTL     time.Duration                                     // the TTL of a client that vanishes; default 1 s, and at least the store's minimum
 }
 
 // RunWire runs the cases in which the network fails.
@@ -44,7 +45,7 @@ func (s Server) connect(t *testing.T, addrs []string) driver.Backend {
 	return b
 }
 
-// patient returns a context whose end shows a hang.
+// patient returns a context that times out after two minutes, to catch a hang.
 func patient(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
@@ -72,7 +73,7 @@ func firstStart(t *testing.T, connect func() driver.Backend) {
 	var (
 		all     sync.WaitGroup
 		holders atomic.Int32
-		doubt   atomic.Bool // an attempt had no answer
+		doubt   atomic.Bool // an attempt timed out
 	)
 	start := make(chan struct{})
 	for range 4 {
@@ -96,14 +97,14 @@ func firstStart(t *testing.T, connect func() driver.Backend) {
 	close(start)
 	all.Wait()
 	if holders.Load() == 0 && doubt.Load() {
-		lockAndUnlock(t, client(t, connect()), "first") // that attempt may have won, and is withdrawn
+		lockAndUnlock(t, client(t, connect()), "first") // the timed-out attempt may have been granted, and is being withdrawn
 	} else if n := holders.Load(); n != 1 {
 		t.Errorf("got %d holders, want 1", n)
 	}
 }
 
-// Crowd spreads n goroutines over the backends. Each works for 10 ms in a semaphore of 10, or in a
-// mutex if the store does not count.
+// Crowd spreads n goroutines over the backends. Each holds a semaphore of 10 for 10 ms, or a mutex if
+// the store has no shared locks.
 func Crowd(t testing.TB, n int, backends ...driver.Backend) {
 	capacity := 10
 	if !backends[0].Traits().Counting {
@@ -139,7 +140,7 @@ func Crowd(t testing.TB, n int, backends ...driver.Backend) {
 	all.Wait()
 }
 
-// BenchmarkCrowd measures crowds of three sizes, spread over the backends. It closes those.
+// BenchmarkCrowd runs [Crowd] with 100, 1,000 and 10,000 goroutines, and then closes the backends.
 func BenchmarkCrowd(b *testing.B, name string, backends ...driver.Backend) {
 	for _, backend := range backends {
 		defer backend.Close()
@@ -156,7 +157,7 @@ func BenchmarkCrowd(b *testing.B, name string, backends ...driver.Backend) {
 	}
 }
 
-// BenchmarkCrowds is [BenchmarkCrowd] on one client of a store, and on ten.
+// BenchmarkCrowds runs [BenchmarkCrowd] with one client of a store, and with ten.
 func BenchmarkCrowds(b *testing.B, name string, connect func() driver.Backend) {
 	BenchmarkCrowd(b, name, connect())
 	var ten []driver.Backend

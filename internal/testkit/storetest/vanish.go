@@ -14,12 +14,13 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// cutsAtOnce keeps the connections of the victims below the default limit of any server.
+// cutsAtOnce limits the concurrent victims, to keep their connections below every server's default
+// limit.
 const cutsAtOnce = 24
 
-// Vanish lets a client vanish after each single request of a lock's life, each time on a new
-// key. Its connections stay open. Two other clients must then get the key: not before the
-// victim's grant has ended, one at a time, and with rising tokens.
+// Vanish cuts a client off after its first request, then another after its second, and so on through a
+// lock's lifecycle, each on a new key. The victim's connections stay open. Two other clients must then
+// get the key, only after the victim's grant has expired, one at a time, and with increasing tokens.
 func Vanish(t *testing.T, s Server) {
 	others := []*pawl.Client{client(t, s.connect(t, s.Addrs)), client(t, s.connect(t, s.Addrs))}
 	for _, c := range others {
@@ -55,7 +56,8 @@ func vanishAfter(t *testing.T, s Server, n int, others []*pawl.Client) {
 	select {
 	case <-v.fuse.blown:
 	case err := <-ended:
-		// On a machine that stalls for a TTL the victim's claims expire. It vanishes there.
+		// If the machine stalls for a TTL, the victim's claims expire and live fails. The victim then
+		// vanishes at that point.
 		if err != nil && v.fuse.intact() && time.Since(start) < ttl*9/10 {
 			t.Errorf("before the client vanished: %v", err)
 		}
@@ -83,26 +85,27 @@ func vanishAfter(t *testing.T, s Server, n int, others []*pawl.Client) {
 	all.Wait()
 }
 
-// A victim is a client behind a fuse, with what it was told.
+// A victim is a client behind a fuse, with a record of the grants that it received.
 type victim struct {
 	backend driver.Backend
 	fuse    *fuse
 	key     string
 
 	mu    sync.Mutex
-	until time.Time // it may believe that it holds; guarded by mu
-	token uint64    // the last one on the key; guarded by mu
+	until time.Time // the victim may believe that it holds the key until then; guarded by mu
+	token uint64    // the latest token granted on the key; guarded by mu
 }
 
 func newVictim(t *testing.T, s Server, key string) *victim {
 	f := newFuse(t, s.Addrs)
 	v := &victim{backend: s.connect(t, f.addrs), fuse: f, key: key}
-	lockAndUnlock(t, client(t, v.backend), key+"/greeting") // a cut in the handshake shows nothing
+	lockAndUnlock(t, client(t, v.backend), key+"/greeting") // connect first, because cutting the handshake tests nothing
 	f.arm(0)
 	return v
 }
 
-// live takes a key that was never used, renews it, and hands it to a claim that has queued.
+// live runs a lock's lifecycle on a new key. It acquires and renews one claim, queues a second one,
+// and releases each in turn.
 func (v *victim) live(ctx context.Context, ttl time.Duration) error {
 	ids := driver.NewIdentity("victim")
 	first := driver.Claim{Key: v.key, ID: ids.Next(), Weight: 1, Capacity: 1, TTL: ttl, Queue: true}
@@ -122,7 +125,7 @@ func (v *victim) live(ctx context.Context, ttl time.Duration) error {
 	}
 	for {
 		err := v.ask(ctx, &second, v.backend.Acquire)
-		if held, ok := errors.AsType[*driver.HeldError](err); ok { // a quorum's release may be on its way
+		if held, ok := errors.AsType[*driver.HeldError](err); ok { // on a quorum, the release may still be in flight
 			err = v.backend.Wait(ctx, second, held)
 		} else if err == nil {
 			return v.release(ctx, second)
@@ -142,7 +145,7 @@ func (v *victim) ask(ctx context.Context, c *driver.Claim, send func(context.Con
 	c.Grant = g
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.until, v.token = sent.Add(g.TTL-g.TTL/100), max(v.token, g.Token) // less the default drift
+	v.until, v.token = sent.Add(g.TTL-g.TTL/100), max(v.token, g.Token) // minus the default drift
 	return nil
 }
 
@@ -153,7 +156,8 @@ func (v *victim) release(ctx context.Context, c driver.Claim) error {
 	return v.backend.Release(ctx, c)
 }
 
-// succeed checks a grant that another client has just got.
+// succeed checks another client's new grant: the victim's grant must have expired, and the token must
+// be higher.
 func (v *victim) succeed(token uint64) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()

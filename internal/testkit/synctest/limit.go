@@ -7,11 +7,11 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/race"
 )
 
-// limit belongs to the process, as GOMAXPROCS does.
+// limit is process-wide state, like GOMAXPROCS.
 var limit struct {
 	sync.Mutex
-	bubbles    int // that run now
-	processors int // before the first of them began
+	bubbles    int // the number of running bubbles
+	processors int // GOMAXPROCS before the first of them began
 }
 
 // limitProcessors sets GOMAXPROCS to 1 until each caller has called restore, under the race detector.

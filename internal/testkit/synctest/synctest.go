@@ -1,9 +1,10 @@
-// Package synctest is testing/synctest for the tests of pawl.
+// Package synctest wraps testing/synctest, to avoid a crash in the race detector.
 //
-// Go's race detector keeps one state for all timers of a bubble, without a lock. A timer that is
-// due already fires in the goroutine that sets it or receives from it. If two goroutines do that at
-// once, the test binary can end with SIGSEGV, or with "ThreadSanitizer: CHECK failed"
-// (https://go.dev/issue/78156). So under the detector a bubble has one processor.
+// The race detector keeps one state for all timers of a bubble, without a lock. A timer that is
+// already due fires in the goroutine that sets it or receives from it. If two goroutines do that
+// concurrently, the test binary can crash with SIGSEGV, or with "ThreadSanitizer: CHECK failed"
+// (https://go.dev/issue/78156). Under the race detector, this package therefore sets GOMAXPROCS to 1
+// while a bubble runs.
 package synctest
 
 import (

@@ -14,8 +14,8 @@ import (
 	"github.com/pawlock/pawl/internal/flock"
 )
 
-// testsPerProcessor is how many parallel tests of a package run at once for each processor.
-// Most tests wait most of the time. Work that computes takes a slot first.
+// testsPerProcessor is how many parallel tests of a package run concurrently for each CPU. Most tests
+// mostly wait, and CPU-heavy work takes a slot from a pool first.
 const testsPerProcessor = 2
 
 // filesPerTest is how many open files a parallel test may need, mostly for connections to its servers.
@@ -24,8 +24,8 @@ const filesPerTest = 256
 // processors is read once, because package synctest lowers GOMAXPROCS for some tests.
 var processors = runtime.GOMAXPROCS(0)
 
-// Run runs the tests of a package within the budget of the machine, and then ends the servers
-// that they have shared. A -parallel on the command line has the last word.
+// Run runs the tests of a package with a parallelism that suits the machine, and then stops the
+// servers that they shared. A -parallel flag on the command line takes precedence.
 //
 //	func TestMain(m *testing.M) { os.Exit(testserver.Run(m)) }
 func Run(m *testing.M) int {
@@ -57,17 +57,18 @@ func RequireOpenFiles(t testing.TB, n int) {
 	}
 }
 
-// A pool has one slot for each processor. All test processes of a clone share it.
+// A pool is a semaphore with one slot for each CPU. All test processes of a checkout share it.
 type pool string
 
-// There are two pools, because a test that computes may also start a server.
+// There are two pools, because a CPU-heavy test may also start a server.
 const (
-	starting  pool = "starting"  // a server, until it is up
-	computing pool = "computing" // a test that needs a Processor, until it ends
+	starting  pool = "starting"  // held by a server until it is up
+	computing pool = "computing" // held by a test that needs a Processor, until it ends
 )
 
-// slotWait is how long a test waits for a slot before it goes on without one. The holder of
-// a slot may have parallel subtests, and those may wait for the very tests that want its slot.
+// slotWait is how long a test waits for a slot before it continues without one. That avoids a
+// deadlock: a slot's holder may have parallel subtests, which wait for the very tests that want its
+// slot.
 const slotWait = 2 * time.Minute
 
 // take waits for a slot, and returns the function that frees it. A slot is a locked file, so the
@@ -98,7 +99,7 @@ func (p pool) try(t testing.TB, dir string) (free func()) {
 		locked, err := flock.Try(f, true)
 		if locked {
 			return func() {
-				flock.Unlock(f) // a child between fork and exec has the file open too
+				flock.Unlock(f) // closing is not enough: a child between fork and exec has the file open too
 				f.Close()
 			}
 		}

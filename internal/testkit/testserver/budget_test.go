@@ -28,7 +28,7 @@ func TestAPoolHasOneSlotForEachProcessor(t *testing.T) {
 }
 
 func TestATestInTheWrongRunLeavesItsName(t *testing.T) {
-	t.Setenv("TMPDIR", t.TempDir()) // a budget of its own
+	t.Setenv("TMPDIR", t.TempDir()) // use private pools
 	list := filepath.Join(t.TempDir(), "later")
 	for _, c := range []struct {
 		name, list string

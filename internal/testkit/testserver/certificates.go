@@ -16,9 +16,8 @@ import (
 	"time"
 )
 
-// Certificates are made for a test: an authority that nobody else trusts, a
-// server's for 127.0.0.1 and localhost, and a client's for the name locker. The
-// fields are paths of PEM files.
+// Certificates are a test's TLS certificates: a private CA, a server certificate for 127.0.0.1 and
+// localhost, and a client certificate for the user "locker". The fields are paths of PEM files.
 type Certificates struct {
 	CA                    string
 	ServerCert, ServerKey string
@@ -89,7 +88,7 @@ func newCertificates(t testing.TB, addresses ...net.IP) *Certificates {
 	}
 	server := template(2, "server")
 	server.IPAddresses, server.DNSNames = addresses, []string{"localhost"}
-	server.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} // it dials other servers
+	server.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} // servers also connect to each other
 	issue(server, c.ServerCert, c.ServerKey)
 	client := template(3, "locker")
 	client.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
@@ -99,17 +98,17 @@ func newCertificates(t testing.TB, addresses ...net.IP) *Certificates {
 	return c
 }
 
-// Client returns what a client needs to connect.
+// Client returns the TLS configuration for a client.
 func (c *Certificates) Client() *tls.Config {
 	return &tls.Config{ServerName: "localhost", RootCAs: c.roots, Certificates: []tls.Certificate{c.client}, MinVersion: tls.VersionTLS12}
 }
 
-// etcdArgs are those of an etcd server, which asks clients for a certificate.
+// etcdArgs returns the TLS flags for an etcd server that requires client certificates.
 func (c *Certificates) etcdArgs() []string {
 	return []string{"--cert-file", c.ServerCert, "--key-file", c.ServerKey, "--trusted-ca-file", c.CA, "--client-cert-auth"}
 }
 
-// args are those of a Redis server.
+// args returns the TLS flags for a Redis server.
 func (c *Certificates) args() []string {
 	return []string{"--tls-cert-file", c.ServerCert, "--tls-key-file", c.ServerKey, "--tls-ca-cert-file", c.CA,
 		"--tls-replication", "yes", "--tls-cluster", "yes"}

@@ -17,13 +17,13 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// A Database is the process of a database server. It asks nobody for a password.
+// A Database is a database server process. It requires no passwords.
 type Database struct {
 	Addr string // host:port on the loopback interface
 
 	t     testing.TB
-	what  string // as PAWL_REQUIRE has it
-	user  string // that it runs as
+	what  string // the server's name, as in PAWL_REQUIRE
+	user  string // the system user that runs the server
 	argv  []string
 	ready func() error
 	dir   string
@@ -33,9 +33,8 @@ type Database struct {
 	log  *Output
 }
 
-// StartPostgres starts a PostgreSQL server, with the user and the database postgres.
-// It skips the test if that is not installed, and fails it if PAWL_REQUIRE names
-// postgres.
+// StartPostgres starts a PostgreSQL server whose user and database are both named postgres. If
+// PostgreSQL is not installed, it skips the test, or fails it if PAWL_REQUIRE names postgres.
 func StartPostgres(t testing.TB) *Database {
 	t.Helper()
 	server, initdb := postgresProgram("postgres"), postgresProgram("initdb")
@@ -54,7 +53,7 @@ func StartPostgres(t testing.TB) *Database {
 	return d.servePostgres(data)
 }
 
-// StartStandby starts a PostgreSQL server that follows primary.
+// StartStandby starts a PostgreSQL standby that replicates primary.
 func StartStandby(t testing.TB, primary *Database) *Database {
 	t.Helper()
 	d := newDatabase(t, "postgres", "postgres")
@@ -72,8 +71,8 @@ func (d *Database) servePostgres(data string) *Database {
 	return d
 }
 
-// StartPgBouncer starts PgBouncer in transaction mode in front of server. It skips the test
-// if that is not installed, and fails it if PAWL_REQUIRE names pgbouncer.
+// StartPgBouncer starts PgBouncer in transaction mode in front of server. If PgBouncer is not
+// installed, it skips the test, or fails it if PAWL_REQUIRE names pgbouncer.
 func StartPgBouncer(t testing.TB, server *Database) *Database {
 	t.Helper()
 	Require(t, "pgbouncer", "pgbouncer")
@@ -101,9 +100,9 @@ max_client_conn = 1000
 	return d
 }
 
-// admits returns nil if the server of PostgreSQL's kind at addr answers a login.
+// admits returns nil if the server at addr accepts a PostgreSQL startup message.
 func admits(addr string) error {
-	const login = "\x00\x00\x00\x17\x00\x03\x00\x00user\x00postgres\x00\x00" // its length, version 3, the user
+	const login = "\x00\x00\x00\x17\x00\x03\x00\x00user\x00postgres\x00\x00" // the length, protocol version 3, and the user
 	head, err := firstAnswer(addr, login)
 	if err == nil && head[0] != 'R' {
 		return errors.New("the server is starting")
@@ -111,8 +110,7 @@ func admits(addr string) error {
 	return err
 }
 
-// postgresProgram returns a program of PostgreSQL, which Debian keeps out of the
-// path.
+// postgresProgram returns the path of a PostgreSQL program. Debian installs these outside of PATH.
 func postgresProgram(name string) string {
 	if path, err := exec.LookPath(name); err == nil {
 		return path
@@ -123,8 +121,8 @@ func postgresProgram(name string) string {
 	return name
 }
 
-// StartMariaDB starts a MariaDB server, with the database test and more arguments. It
-// skips the test if that is not installed, and fails it if PAWL_REQUIRE names mariadb.
+// StartMariaDB starts a MariaDB server with a database named test, and adds args to its command line.
+// If MariaDB is not installed, it skips the test, or fails it if PAWL_REQUIRE names mariadb.
 func StartMariaDB(t testing.TB, args ...string) *Database {
 	t.Helper()
 	Require(t, "mariadb", "mariadbd", "mariadb-install-db")
@@ -134,7 +132,7 @@ func StartMariaDB(t testing.TB, args ...string) *Database {
 		"--tmpdir="+d.dir, "--innodb-buffer-pool-size=16M", "--innodb-log-file-size=8M")
 	host, port, _ := net.SplitHostPort(d.Addr)
 	d.argv = []string{"mariadbd", "--no-defaults", "--datadir=" + data, "--bind-address=" + host, "--port=" + port, "--socket=" + filepath.Join(d.dir, "s.sock"),
-		"--tmpdir=" + d.dir, // when a server starts, it removes the temporary tables that it finds
+		"--tmpdir=" + d.dir, // not shared, because a starting server deletes the temporary tables there
 		"--skip-grant-tables", "--innodb-flush-log-at-trx-commit=2", "--innodb-buffer-pool-size=16M", "--innodb-log-file-size=8M"}
 	d.argv = append(d.argv, args...)
 	d.ready = func() error { return greets(d.Addr) }
@@ -142,12 +140,12 @@ func StartMariaDB(t testing.TB, args ...string) *Database {
 	return d
 }
 
-// StartMySQL starts a MySQL server, with the database test and more arguments. It skips the
-// test if that is not installed, and fails it if PAWL_REQUIRE names conda.
+// StartMySQL starts a MySQL server with a database named test, and adds args to its command line. If
+// MySQL is not installed, it skips the test, or fails it if PAWL_REQUIRE names conda.
 func StartMySQL(t testing.TB, args ...string) *Database {
 	t.Helper()
 	server := Conda(t, "mysql", "mysqld")
-	d := newDatabase(t, "conda", "root") // the checkout may be closed to other users
+	d := newDatabase(t, "conda", "root") // other users may have no access to the checkout, which has mysqld
 	d.what = "mysql"
 	first := filepath.Join(d.dir, "first.sql")
 	if err := os.WriteFile(first, []byte("CREATE DATABASE test;\n"), 0o644); err != nil {
@@ -163,15 +161,15 @@ func StartMySQL(t testing.TB, args ...string) *Database {
 	return d
 }
 
-// StartGalera starts a Galera cluster of two MariaDB servers. It skips the test if that is
-// not installed, and fails it if PAWL_REQUIRE names mariadb.
+// StartGalera starts a Galera cluster of two MariaDB servers. If Galera is not installed, it skips the
+// test, or fails it if PAWL_REQUIRE names mariadb.
 func StartGalera(t testing.TB) (nodes [2]*Database) {
 	t.Helper()
 	const provider = "/usr/lib/galera/libgalera_smm.so"
 	if _, err := os.Stat(provider); err != nil {
 		Miss(t, "mariadb", err.Error())
 	}
-	Require(t, "mariadb", "rsync") // copies the first node to the second
+	Require(t, "mariadb", "rsync") // Galera copies the first node's data with it
 	first := ""
 	for i := range nodes {
 		addrs := freeAddrs(t, 3)
@@ -184,10 +182,10 @@ func StartGalera(t testing.TB) (nodes [2]*Database) {
 	return nodes
 }
 
-// greets returns nil if the server of MySQL's kind at addr sends its greeting.
+// greets returns nil if the server at addr sends a MySQL handshake.
 func greets(addr string) error {
 	head, err := firstAnswer(addr, "")
-	if err == nil && head[4] != 10 { // the version of the protocol
+	if err == nil && head[4] != 10 { // the protocol version
 		return errors.New("the server greets with an error")
 	}
 	return err
@@ -209,17 +207,18 @@ func firstAnswer(addr, request string) (head [5]byte, err error) {
 // SQLiteFile returns a path for a new SQLite database, in memory if there is room.
 func SQLiteFile(t testing.TB) string { return filepath.Join(memoryDir(t), "locks.db") }
 
-// OnDisk is a test whose databases keep their files on a disk, as those of a benchmark do.
+// OnDisk wraps a test so that its databases keep their files on disk instead of in memory, as in a
+// benchmark.
 type OnDisk struct{ testing.TB }
 
-// newDatabase readies a server that runs as the user of that name if this process
-// is root's: such servers refuse to be.
+// newDatabase prepares a server. If the test runs as root, the server runs as the given user, because
+// database servers refuse to run as root.
 func newDatabase(t testing.TB, what, user string) *Database {
 	t.Helper()
 	dir := memoryDir
 	switch t.(type) {
 	case *testing.B, OnDisk:
-		dir = tempDir // a flush must cost what it does on a disk
+		dir = tempDir // an fsync must have its real cost
 	}
 	d := &Database{Addr: freeAddrs(t, 1)[0], t: t, what: what, user: user, dir: dir(t), log: new(Output)}
 	if err := giveTo(user, d.dir); err != nil {
@@ -237,7 +236,7 @@ func newDatabase(t testing.TB, what, user string) *Database {
 // command returns a command that runs as the server's user.
 func (d *Database) command(argv ...string) *exec.Cmd {
 	cmd := exec.Command(argv[0], argv[1:]...)
-	cmd.Dir = d.dir // the test's own may be closed to that user
+	cmd.Dir = d.dir // that user may have no access to the test's working directory
 	cmd.Env = append(os.Environ(), "HOME="+d.dir, "LC_ALL=C")
 	cmd.Stdout, cmd.Stderr = d.log, d.log
 	runAs(cmd, d.user)
@@ -253,9 +252,8 @@ func (d *Database) run(argv ...string) {
 	}
 }
 
-// Start starts the server again after Kill, and waits until it answers. It tries
-// more than once: a server that was killed may have left processes behind, which
-// are about to notice, and keep the next one out until then.
+// Start starts the server again after Kill, and waits until it responds. It retries if the server
+// exits, because a killed server's child processes can block the new one until they have exited too.
 func (d *Database) Start() {
 	d.t.Helper()
 	var ended chan error
@@ -273,7 +271,7 @@ func (d *Database) Start() {
 	})
 }
 
-// launch starts the process, and tells when it has ended.
+// launch starts the process, and returns a channel that gets the result when it exits.
 func (d *Database) launch() chan error {
 	d.t.Helper()
 	cmd := d.command(d.argv...)
@@ -294,7 +292,7 @@ func (d *Database) launch() chan error {
 	return ended
 }
 
-// Kill ends the server at once, as a crash would, and waits for its end.
+// Kill kills the server, as in a crash, and waits until it has exited.
 func (d *Database) Kill() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

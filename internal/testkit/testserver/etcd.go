@@ -16,10 +16,10 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// An Etcd is an etcd process: a member of a cluster, or all of it.
+// An Etcd is the process of one member of an etcd cluster.
 type Etcd struct {
 	Addr string // host:port for clients, on the loopback interface
-	Name string // of the member
+	Name string // the member's name
 
 	*process
 	program string
@@ -28,19 +28,17 @@ type Etcd struct {
 	http    *http.Client
 }
 
-// EtcdOptions say how a cluster is started. The zero value is one member of the
-// etcd that is installed.
+// EtcdOptions say how a cluster is started. The zero value starts one member of the installed etcd.
 type EtcdOptions struct {
 	Members int           // default 1
-	Current bool          // the current release, which .ci/etcd builds, in place of the one installed
-	TLS     *Certificates // for clients, who need a certificate
-	Args    []string      // added to the command lines, one word each
+	Current bool          // use the current release, which .ci/etcd builds, instead of the installed one
+	TLS     *Certificates // serve clients over TLS, and require a client certificate
+	Args    []string      // extra command-line arguments for each member
 	Peers   *Peers        // if not nil, it carries the Raft messages
 }
 
-// EtcdProgram returns the path of etcd, or of etcdctl. It skips the test where it is
-// missing, and fails it if PAWL_REQUIRE names etcd or, for the current release,
-// etcd-current.
+// EtcdProgram returns the path of etcd or etcdctl. If the program is missing, it skips the test, or
+// fails it if PAWL_REQUIRE names etcd (etcd-current for the current release).
 func EtcdProgram(t testing.TB, name string, current bool) string {
 	t.Helper()
 	skipIfShort(t)
@@ -55,8 +53,8 @@ func EtcdProgram(t testing.TB, name string, current bool) string {
 	return p
 }
 
-// StartEtcd starts a cluster and waits until each member answers. The logs are
-// shown if the test fails.
+// StartEtcd starts a cluster and waits until each member responds. The logs are shown if the test
+// fails.
 func StartEtcd(t testing.TB, o EtcdOptions) []*Etcd {
 	t.Helper()
 	program := EtcdProgram(t, "etcd", o.Current)
@@ -99,7 +97,8 @@ func StartEtcd(t testing.TB, o EtcdOptions) []*Etcd {
 	return members
 }
 
-// launchAll has a slot until the members listen. After that they only wait for an election.
+// launchAll starts the members, and holds a slot of the pool starting until they all listen. After
+// that they only wait for an election, which needs little CPU.
 func launchAll(t testing.TB, members []*Etcd) {
 	t.Helper()
 	defer starting.take(t)()
@@ -129,12 +128,12 @@ func (e *Etcd) launch() {
 	cmd := exec.Command(e.program, e.args...)
 	cmd.Env = os.Environ()
 	if runtime.GOARCH != "amd64" {
-		cmd.Env = append(cmd.Env, "ETCD_UNSUPPORTED_ARCH="+runtime.GOARCH) // 3.4 asks for it
+		cmd.Env = append(cmd.Env, "ETCD_UNSUPPORTED_ARCH="+runtime.GOARCH) // etcd 3.4 requires it
 	}
 	e.run(cmd)
 }
 
-// await waits until the member answers, with a leader.
+// await waits until the member is healthy, which includes having a leader.
 func (e *Etcd) await() {
 	e.t.Helper()
 	polltest.UntilNil(e.t, "etcd on "+e.Addr+" is healthy", func() error {

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// memoryDir returns a directory for the test in memory, or on disk if there is no room.
-// Use it for servers that wait for the disk with each write: in memory many servers don't
-// wait for each other. If a server crashes, the files stay.
+// memoryDir returns a temporary directory in /dev/shm, or on disk if that has too little room. Use it
+// for servers that fsync each write, so that they don't slow each other down. The files survive a
+// crash of the server.
 func memoryDir(t testing.TB) string {
 	t.Helper()
 	const shm, enough = "/dev/shm", 4 << 30

@@ -4,7 +4,7 @@ package testserver
 
 import "testing"
 
-// memoryDir returns a directory of the test's own.
+// memoryDir returns an ordinary temporary directory. Only Linux has /dev/shm.
 func memoryDir(t testing.TB) string {
 	t.Helper()
 	return tempDir(t)

@@ -14,7 +14,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// The keys of the user who may do everything on a [MinIO]. Each other user has MinIOSecret too.
+// The access key and the secret key of a [MinIO]'s administrator. All other users have the same secret
+// key.
 const (
 	MinIOUser   = "administrator"
 	MinIOSecret = "secret/MARKER+key"
@@ -23,7 +24,7 @@ const (
 // MinIOBucket is the bucket that each [MinIO] has from the start.
 const MinIOBucket = "locks"
 
-// A MinIO is a server for the protocol of S3.
+// A MinIO is an S3-compatible server.
 type MinIO struct {
 	Addr string // host:port on the loopback interface
 
@@ -40,8 +41,8 @@ func SharedMinIO(t testing.TB) *MinIO {
 	return &m
 }
 
-// StartMinIO starts a server with more variables in its environment, and waits until it answers. It
-// has no console, and asks no other host for updates.
+// StartMinIO starts a server with env added to its environment, and waits until it responds. Its web
+// console and its update checks are turned off.
 func StartMinIO(t testing.TB, env ...string) *MinIO {
 	t.Helper()
 	Conda(t, "minio", "minio")
@@ -51,7 +52,7 @@ func StartMinIO(t testing.TB, env ...string) *MinIO {
 	m.env = append([]string{
 		"HOME=" + dir, "MINIO_ROOT_USER=" + MinIOUser, "MINIO_ROOT_PASSWORD=" + MinIOSecret,
 		"MINIO_UPDATE=off", "MINIO_BROWSER=off", "MINIO_CALLHOME_ENABLE=off", "MINIO_SCANNER_SPEED=slowest",
-		"MINIO_CI_CD=on", // or it sets gigabytes aside
+		"MINIO_CI_CD=on", // otherwise MinIO preallocates gigabytes
 		"GOGC=400",
 	}, env...)
 	m.Start()
@@ -79,7 +80,7 @@ func (m *MinIO) Start() {
 	})
 }
 
-// Run runs MinIO's client mc, and returns its output. To mc, the server has the name minio.
+// Run runs MinIO's client mc, and returns its output. The server has the alias "minio".
 func (m *MinIO) Run(args ...string) string {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
@@ -100,7 +101,7 @@ func (m *MinIO) Write(path, content string) {
 	m.Run("cp", m.file(content), "minio/"+path)
 }
 
-// AddUser returns the access key of a new user who has the policy, and no other right.
+// AddUser returns the access key of a new user who has only the permissions in policy.
 func (m *MinIO) AddUser(policy string) string {
 	m.t.Helper()
 	user := Unique()
@@ -117,11 +118,11 @@ func (m *MinIO) file(content string) string {
 	return name
 }
 
-// URL returns the URL of a store. Its path begins with the bucket.
+// URL returns a store URL for path, which begins with the bucket.
 func (m *MinIO) URL(path string) string { return "s3://" + path + "?endpoint=http://" + m.Addr }
 
-// isolateAWS gives this process and its children the keys of [MinIOUser], and no other setting of the
-// AWS tools. So no library looks for credentials on this machine, or asks a metadata service.
+// isolateAWS replaces all AWS_ variables of this process and its children with those of [AWSEnv], so
+// that no library looks for credentials on this machine, or contacts a metadata service.
 func isolateAWS() {
 	for _, entry := range os.Environ() {
 		if name, _, _ := strings.Cut(entry, "="); strings.HasPrefix(name, "AWS_") {
@@ -134,12 +135,14 @@ func isolateAWS() {
 	}
 }
 
-// AWSEnv returns the variables that [Run] sets. A URL without an endpoint gets a port that is closed.
+// AWSEnv returns the variables that [Run] sets. With them, a store URL without an endpoint goes to a
+// closed local port.
 func AWSEnv() []string {
 	return []string{
 		"AWS_ACCESS_KEY_ID=" + MinIOUser, "AWS_SECRET_ACCESS_KEY=" + MinIOSecret, "AWS_EC2_METADATA_DISABLED=true",
 		"AWS_CONFIG_FILE=" + os.DevNull, "AWS_SHARED_CREDENTIALS_FILE=" + os.DevNull, "AWS_ENDPOINT_URL=http://127.0.0.1:1",
-		// The SDK makes the clients that get credentials before it reads AWS_ENDPOINT_URL.
+		// The SDK creates its credential clients before it reads AWS_ENDPOINT_URL, so they need their
+		// own variables.
 		"AWS_ENDPOINT_URL_STS=http://127.0.0.1:1", "AWS_ENDPOINT_URL_SSO=http://127.0.0.1:1", "AWS_ENDPOINT_URL_SSO_OIDC=http://127.0.0.1:1",
 	}
 }

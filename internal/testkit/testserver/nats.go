@@ -22,8 +22,8 @@ type NATS struct {
 	args []string
 }
 
-// StartNATS starts a cluster of n servers with more arguments, and waits until each one
-// answers. It skips the test if .ci/nats has not built the server, or fails it if PAWL_REQUIRE
+// StartNATS starts a cluster of n servers with args added to their command lines, and waits until each
+// one responds. It skips the test if .ci/nats has not built the server, or fails it if PAWL_REQUIRE
 // names nats.
 func StartNATS(t testing.TB, n int, args ...string) []*NATS {
 	t.Helper()

@@ -12,32 +12,34 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/race"
 )
 
-// A Need is something that a test asks of the run that it is part of.
+// A Need is a requirement that a test has on how it is run.
 type Need string
 
 const (
-	// Processor is for a test that keeps a processor busy, such as a crowd. Only as many of
-	// them run at once as the machine has processors, in all packages together.
+	// Processor is for a test that keeps a CPU busy, such as a contention test. Across all packages, at
+	// most one such test per CPU runs at a time.
 	Processor Need = "a processor"
 
-	// Machine is for a test that starves the tests beside it, or is starved by them. make test-all
-	// runs it at the end, alone.
+	// Machine is for a test that starves concurrent tests, or is starved by them. make test-all runs it
+	// alone, at the end.
 	Machine Need = "the machine to itself"
 
 	// NoRaceDetector is for a test that is too large for the race detector. make test-all runs it
-	// without, after the other tests, because it would keep them waiting. It includes Processor.
+	// without the detector, and after the other tests, because it would delay them. It implies
+	// Processor.
 	NoRaceDetector Need = "no race detector"
 
-	// RaceDetector is for a test in which goroutines share our code, in a package that make test-all
-	// runs without the race detector.
+	// RaceDetector is for a concurrency test in a package that make test-all otherwise runs without the
+	// race detector.
 	RaceDetector Need = "the race detector"
 )
 
-// LaterEnv names the environment variable with the file to which Needs appends each [Later], as JSON.
-// It does not begin with PAWL_, because the program under test would warn of it.
+// LaterEnv is the environment variable that names the file to which Needs appends each [Later], as
+// JSON. It does not begin with PAWL_, because the CLI under test would warn about an unknown variable.
 const LaterEnv = "TESTS_LATER"
 
-// A Later is a test that has left its run, because it needs another.
+// A Later is a test that was skipped because this run does not meet its needs, and that must be run
+// later.
 type Later struct {
 	Test  string
 	Needs []Need
@@ -69,7 +71,7 @@ func appendTo(list string, l Later) error {
 	return errors.Join(json.NewEncoder(f).Encode(l), f.Close())
 }
 
-// withProcessor has the names of the tests that have a slot.
+// withProcessor holds the names of the tests that have a slot of the pool computing.
 var withProcessor sync.Map
 
 // takeProcessor takes a slot until the test ends. A subtest uses the slot of its parent.

@@ -13,15 +13,15 @@ type process struct {
 	name string // for messages
 	log  *Output
 
-	shared bool // with other tests
+	shared bool // other tests use the server too
 
 	mu      sync.Mutex
-	cmd     *exec.Cmd // guarded by mu; nil if it does not run
-	stopped bool      // by Stop; guarded by mu
+	cmd     *exec.Cmd // guarded by mu; nil if the server is not running
+	stopped bool      // Stop has paused it; guarded by mu
 }
 
-// newProcess returns a process that ends with the test, before the directories that t has
-// made so far are removed. If the test fails, it shows what the server has printed.
+// newProcess returns a process that is killed when the test ends, before the temporary directories
+// that t has created so far are removed. If the test fails, the server's output is logged.
 func newProcess(t testing.TB, name string) *process {
 	p := &process{t: t, name: name, log: new(Output)}
 	t.Cleanup(func() {
@@ -46,7 +46,7 @@ func (p *process) run(cmd *exec.Cmd) {
 	p.cmd, p.stopped = cmd, false
 }
 
-// Kill ends the server at once, as a crash would, and waits for its end.
+// Kill kills the server, as in a crash, and waits until it has exited.
 func (p *process) Kill() { p.end(syscall.SIGKILL) }
 
 // Shutdown asks the server to end, as an operator would, and waits for its end.
@@ -62,6 +62,6 @@ func (p *process) end(s syscall.Signal) {
 		return
 	}
 	p.cmd.Process.Signal(s)
-	p.cmd.Wait() // the error is that it was killed
+	p.cmd.Wait() // the error only says that it was killed
 	p.cmd = nil
 }

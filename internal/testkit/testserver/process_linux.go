@@ -5,8 +5,8 @@ import (
 	"syscall"
 )
 
-// endWithTest has the kernel kill the server when the process of the test ends, also
-// if that was killed. Call it before cmd.Start.
+// endWithTest makes the kernel kill the server when the test process exits, even if that is killed.
+// Call it before cmd.Start.
 func endWithTest(cmd *exec.Cmd) {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = new(syscall.SysProcAttr)

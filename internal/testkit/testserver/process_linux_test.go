@@ -13,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A test process that is killed runs no cleanup, and leaves no server all the same.
+// A killed test process runs no cleanup functions, but its servers must still exit.
 func TestAServerEndsWithTheProcessOfItsTest(t *testing.T) {
 	const child = "PAWL_TEST_KILLED"
 	if os.Getenv(child) != "" {
@@ -37,7 +37,7 @@ func TestAServerEndsWithTheProcessOfItsTest(t *testing.T) {
 		}
 	}
 	cmd.Process.Kill()
-	cmd.Wait() // the error is that it was killed
+	cmd.Wait() // the error only says that it was killed
 	if addr == "" {
 		t.Fatal("the process started no server")
 	}

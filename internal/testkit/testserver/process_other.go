@@ -4,5 +4,5 @@ package testserver
 
 import "os/exec"
 
-// endWithTest does nothing: only Linux can end a server with the process of its test.
+// endWithTest does nothing, because only Linux can kill a server when the test process exits.
 func endWithTest(*exec.Cmd) {}

@@ -32,8 +32,8 @@ func PrometheusProgram(t testing.TB, name string) string {
 	return program
 }
 
-// StartPrometheus starts a server, and waits until it answers. Several times a second it
-// scrapes target, a host:port, and evaluates the rules in a file.
+// StartPrometheus starts a server, and waits until it responds. Every 200 ms, the server scrapes
+// target, a host:port, and evaluates the rule file at the path rules.
 func StartPrometheus(t testing.TB, target, rules string) *Prometheus {
 	t.Helper()
 	program := PrometheusProgram(t, "prometheus")
@@ -43,7 +43,7 @@ func StartPrometheus(t testing.TB, target, rules string) *Prometheus {
 	}
 	dir := memoryDir(t)
 	config := filepath.Join(dir, "prometheus.json")
-	b, err := json.Marshal(map[string]any{ // it is YAML too
+	b, err := json.Marshal(map[string]any{ // JSON is valid YAML
 		"global":         map[string]any{"scrape_interval": "200ms", "scrape_timeout": "200ms", "evaluation_interval": "200ms"},
 		"rule_files":     []string{rules},
 		"scrape_configs": []any{map[string]any{"job_name": "test", "static_configs": []any{map[string]any{"targets": []string{target}}}}},
@@ -61,8 +61,8 @@ func StartPrometheus(t testing.TB, target, rules string) *Prometheus {
 	return p
 }
 
-// StartNodeExporter starts Prometheus's exporter for a machine, and returns the URL of its
-// metrics. They are those in the files of dir, and none of the machine itself.
+// StartNodeExporter starts node_exporter, and returns the URL of its metrics. It exports the text
+// files in dir, and no metrics of the machine.
 func StartNodeExporter(t testing.TB, dir string) string {
 	t.Helper()
 	program := PrometheusProgram(t, "prometheus-node-exporter")
@@ -80,7 +80,7 @@ func StartNodeExporter(t testing.TB, dir string) string {
 	return page
 }
 
-// Get asks the HTTP API, and puts the data of the answer into data.
+// Get calls the HTTP API, and decodes the "data" field of the response into data.
 func (p *Prometheus) Get(path string, query url.Values, data any) error {
 	r, err := http.Get("http://" + p.Addr + path + "?" + query.Encode())
 	if err != nil {

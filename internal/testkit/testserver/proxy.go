@@ -11,8 +11,8 @@ import (
 	"github.com/pawlock/pawl/internal/wire"
 )
 
-// A Proxy is a wire between a client and a server that can be cut, held up and
-// made to lose what it carries. It ends with the test.
+// A Proxy is a TCP proxy between a client and a server that can cut connections, and delay or drop
+// data. It stops when the test ends.
 type Proxy struct {
 	wire.Wire
 	Addr string // host:port on the loopback interface
@@ -25,7 +25,7 @@ type Proxy struct {
 	redial time.Duration           // how long a client waits for the target to listen; guarded by mu
 }
 
-// A Direction is what a Proxy does something to.
+// A Direction selects the traffic that a fault affects: requests or replies.
 type Direction = wire.Direction
 
 // The two directions.
@@ -56,7 +56,7 @@ func startProxyOn(t testing.TB, l net.Listener, target string) *Proxy {
 	return p
 }
 
-// Retarget makes the proxy lead to another server from the next connection on.
+// Retarget makes the proxy forward new connections to another server.
 func (p *Proxy) Retarget(target string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -63,5 +63,5 @@ func (s *SeaweedFS) Shell(command string) string {
 	return string(out)
 }
 
-// URL returns the URL of a store. Its path begins with the bucket.
+// URL returns a store URL for path, which begins with the bucket.
 func (s *SeaweedFS) URL(path string) string { return "s3://" + path + "?endpoint=http://" + s.Addr }

@@ -13,8 +13,8 @@ import (
 
 // A Sentinel is a master with replicas, and sentinels that watch them.
 type Sentinel struct {
-	Name      string   // of the master, for clients
-	Servers   []*Redis // the first master, then the replicas
+	Name      string   // the master name that clients ask the sentinels for
+	Servers   []*Redis // the initial master, then the replicas
 	Sentinels []*Redis
 
 	t testing.TB
@@ -24,16 +24,16 @@ type Sentinel struct {
 type SentinelOptions struct {
 	Replicas  int          // default 2
 	Sentinels int          // default 3
-	Server    RedisOptions // of all servers, and TLS of the sentinels
-	Auth      []string     // lines for the configuration of sentinels, as "sentinel auth-pass mymaster x"
-	Steady    bool         // a master counts as dead after a minute: for tests without a failover
+	Server    RedisOptions // for all servers; its TLS and Version also apply to the sentinels
+	Auth      []string     // extra lines for sentinel.conf, such as "sentinel auth-pass mymaster x"
+	Steady    bool         // a master counts as down only after a minute, for tests without a failover
 }
 
 const masterName = "mymaster"
 
-// StartSentinel starts a master, replicas and sentinels, and waits until all know
-// of each other: two to three seconds. A master that is silent for half a second is
-// replaced.
+// StartSentinel starts a master, replicas and sentinels, and waits until they all know each other,
+// which takes two to three seconds. Unless o.Steady is set, a master that is silent for half a second
+// is replaced.
 func StartSentinel(t testing.TB, o SentinelOptions) *Sentinel {
 	t.Helper()
 	skipIfShort(t)
@@ -60,7 +60,8 @@ func StartSentinel(t testing.TB, o SentinelOptions) *Sentinel {
 	for _, r := range s.Servers {
 		r.await()
 	}
-	// A sentinel asks for the replicas when it starts, and then only every ten seconds.
+	// Wait for the replicas first, because a sentinel discovers them when it starts, and then only
+	// every ten seconds.
 	for _, r := range s.Servers[1:] {
 		polltest.UntilNil(t, r.Addr+" follows its master", func() error {
 			if err := r.says("INFO", "replication", "master_link_status:up"); err != nil && !strings.Contains(err.Error(), "NOAUTH") {
@@ -100,7 +101,7 @@ func StartSentinel(t testing.TB, o SentinelOptions) *Sentinel {
 	return s
 }
 
-// newSentinel readies a sentinel for its launch.
+// newSentinel prepares a sentinel without starting it.
 func newSentinel(t testing.TB, addr, masterHost, masterPort string, o SentinelOptions) *Redis {
 	t.Helper()
 	_, port, _ := net.SplitHostPort(addr)
@@ -138,7 +139,8 @@ func newSentinel(t testing.TB, addr, masterHost, masterPort string, o SentinelOp
 	return r
 }
 
-// hasPairs returns an error unless list, of names and values, has want.
+// hasPairs returns an error unless list, which alternates names and values, contains all pairs in
+// want.
 func hasPairs(list []any, want map[string]string) error {
 	missing := len(want)
 	for i := 0; i+1 < len(list); i += 2 {
@@ -161,8 +163,8 @@ func (s *Sentinel) Addrs() []string {
 	return addrs
 }
 
-// Master waits until the sentinels name another master than old, which may be
-// nil, and it knows that it is one.
+// Master waits until the first sentinel names a master other than old, and that server has taken on
+// the role. old may be nil.
 func (s *Sentinel) Master(old *Redis) *Redis {
 	s.t.Helper()
 	return s.masterOf(s.Sentinels[0], old)

@@ -60,12 +60,12 @@ func SharedMySQL(t testing.TB) *Database {
 	return Shared(t, "MySQL", func(t testing.TB) *Database { return StartMySQL(t, "--max-connections=500") }).sharedWith(t)
 }
 
-// Shared returns what start has returned for the first test of the package that asked for
-// name. The cleanups of start run after the last test, so TestMain must call [Run]. If start
-// skips or fails its test, the next test tries again.
+// Shared calls start for the first test of the package that asks for name, and returns the same value
+// to all later ones. The cleanups of start run after the last test, so TestMain must call [Run]. If
+// start skips or fails its test, the next test tries again.
 //
-// Each test keeps to keys of its own: see [Unique]. A test that kills, stops or configures a
-// server, or counts all its requests, starts its own.
+// Each test must use its own keys: see [Unique]. A test that kills, stops or configures a server, or
+// counts all its requests, must start its own server.
 func Shared[T any](t testing.TB, name string, start func(testing.TB) T) T {
 	t.Helper()
 	e := shared.entry(t, name)
@@ -81,16 +81,15 @@ func Shared[T any](t testing.TB, name string, start func(testing.TB) T) T {
 
 var uniques atomic.Int64
 
-// Unique returns a name of small letters and digits that no other call in this process
-// returns, and that is the prefix of no other. Use it for a prefix, a bucket or a database on
-// a shared server.
+// Unique returns a name of lowercase letters and digits that is unique in this process, and is not a
+// prefix of another such name. Use it for a prefix, a bucket or a database on a shared server.
 func Unique() string { return fmt.Sprintf("t%06d", uniques.Add(1)) }
 
-// shared has what the tests of this process share.
+// shared holds the servers that the tests of this process share.
 var shared sharedServers
 
 type sharedServers struct {
-	failed atomic.Bool // the run, once it has ended
+	failed atomic.Bool // whether any test failed; set when the run has ended
 
 	mu       sync.Mutex
 	entries  map[string]*sharedEntry // guarded by mu; nil outside Run
@@ -98,7 +97,7 @@ type sharedServers struct {
 }
 
 type sharedEntry struct {
-	mu    sync.Mutex // held during the start; taken before that of sharedServers
+	mu    sync.Mutex // held while the server starts; lock it before sharedServers.mu
 	value any
 }
 
@@ -132,10 +131,11 @@ func (s *sharedServers) close(failed bool) {
 	}
 }
 
-// A packageTB is the test that starts a shared server, made to last as long as the package.
+// A packageTB wraps the test that starts a shared server, so that the server's cleanups run after the
+// package's last test.
 type packageTB struct {
 	testing.TB
-	started atomic.Bool // from then on, the test may have ended
+	started atomic.Bool // the start is over, so the wrapped test may have ended
 }
 
 func (*packageTB) Cleanup(f func()) {
@@ -158,12 +158,12 @@ func (*packageTB) Failed() bool                    { return shared.failed.Load()
 func (*packageTB) Logf(format string, args ...any) { log.Printf(format, args...) }
 func (p *packageTB) TempDir() string               { return tempDir(p) }
 
-// sharedWith returns the process as t sees it: errors fail t, and t can't kill or stop it.
+// sharedWith returns a view of the process for t: errors fail t, and t can't kill or stop it.
 func (p *process) sharedWith(t testing.TB) *process {
 	return &process{t: t, name: p.name, log: p.log, shared: true}
 }
 
-// sharedWith returns the server as t sees it: t can't kill it.
+// sharedWith returns a view of the server for t, which t can't kill.
 func (d *Database) sharedWith(t testing.TB) *Database {
 	return &Database{Addr: d.Addr, t: t, what: d.what, kill: func() { refuseShared(t, d.what) }}
 }

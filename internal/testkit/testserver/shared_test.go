@@ -23,7 +23,7 @@ func TestASharedServerOutlivesItsFirstTest(t *testing.T) {
 	})
 }
 
-// failing is a test that notes why it fails.
+// failing is a testing.TB that records its failure message.
 type failing struct {
 	testing.TB
 	why string

@@ -8,12 +8,11 @@ import (
 	"testing"
 )
 
-// Stop suspends the server, as a long pause of its machine would: the kernel goes on
-// accepting connections and requests, and nobody answers. It returns when all threads of
-// the server have stopped.
+// Stop suspends the server with SIGSTOP, like a long pause. The kernel still accepts connections and
+// requests, but there are no responses. Stop returns when all of the server's threads have stopped.
 func (p *process) Stop() { p.signal(syscall.SIGSTOP) }
 
-// Continue ends what Stop began.
+// Continue resumes the server after Stop.
 func (p *process) Continue() { p.signal(syscall.SIGCONT) }
 
 func (p *process) signal(s syscall.Signal) {
@@ -35,9 +34,9 @@ func (p *process) signal(s syscall.Signal) {
 	p.stopped = s == syscall.SIGSTOP
 }
 
-// AwaitStop waits until all threads of a child that got SIGSTOP have stopped. One thread gets
-// the signal, and then stops the others. While it waits for a processor they go on working.
-// The kernel reports the stop after the last thread, and only once.
+// AwaitStop waits until all threads of a child that got SIGSTOP have stopped. One thread receives the
+// signal and then stops the others, which keep running while it waits for a CPU. The kernel reports
+// the stop after the last thread, and only once.
 func AwaitStop(t testing.TB, pid int) {
 	t.Helper()
 	var status syscall.WaitStatus

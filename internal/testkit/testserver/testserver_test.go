@@ -47,8 +47,7 @@ func TestServerComesBackAfterAKill(t *testing.T) {
 	}
 }
 
-// While a server is down nobody else picks its address, whom it would find there
-// when it comes back.
+// A killed server's address stays reserved, so that no other test's server is there when it restarts.
 func TestAServerThatIsDownKeepsItsAddress(t *testing.T) {
 	var addr string
 	pick := func() error {
@@ -130,7 +129,7 @@ func TestProxyFaults(t *testing.T) {
 	polltest.Until(t, "what was in the hole has come out", func() bool { return s.Do("GET", "a") == "5" })
 
 	c = dial()
-	if _, err := do(c, long, "PING"); err != nil { // accepted, not just dialled
+	if _, err := do(c, long, "PING"); err != nil { // make sure that the proxy has accepted the connection
 		t.Fatal(err)
 	}
 	p.Cut()
@@ -146,8 +145,8 @@ func TestProxyFaults(t *testing.T) {
 	}
 }
 
-// send sends a command on a new connection, however long that takes, and reports whether an
-// answer comes soon.
+// send sends a command on a new connection, without a timeout, and reports whether a reply arrives
+// within 50 ms.
 func send(t *testing.T, addr, command string) (conn net.Conn, answered bool) {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)

@@ -10,7 +10,7 @@ import (
 	"syscall"
 )
 
-// giveTo makes dir belong to the user name if this process is root's.
+// giveTo makes the named user the owner of dir, if this process runs as root.
 func giveTo(name, dir string) error {
 	if os.Getuid() != 0 {
 		return nil
@@ -22,12 +22,12 @@ func giveTo(name, dir string) error {
 	return os.Chown(dir, uid, gid)
 }
 
-// runAs has cmd run as the user name, if this process is root's.
+// runAs makes cmd run as the named user, if this process runs as root.
 func runAs(cmd *exec.Cmd, name string) {
 	if os.Getuid() != 0 {
 		return
 	}
-	if uid, gid, err := idsOf(name); err == nil { // as giveTo has seen
+	if uid, gid, err := idsOf(name); err == nil { // giveTo has already reported any error
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}}
 	}
 }

@@ -12,30 +12,29 @@ import (
 	"time"
 )
 
-// ZooKeeperTick is the tickTime of the servers, which bounds how exactly they
-// keep timeouts.
+// ZooKeeperTick is the servers' tickTime, which is the granularity of their timeouts.
 const ZooKeeperTick = 100 * time.Millisecond
 
-// ZooKeeperMaxSession is the longest session that the servers agree to.
+// ZooKeeperMaxSession is the longest session timeout that the servers accept.
 const ZooKeeperMaxSession = time.Minute
 
-// Where Debian's libzookeeper-java has the server; its manifest names the rest.
+// zooKeeperJar is the server from Debian's libzookeeper-java. Its manifest lists the other jars.
 const zooKeeperJar = "/usr/share/java/zookeeper.jar"
 
 // A ZooKeeper is a server, alone or in an ensemble.
 type ZooKeeper struct {
 	Addr       string // host:port on the loopback interface
-	SecureAddr string // the same for TLS, if it was asked for
-	Data       string // the directory of its data
+	SecureAddr string // host:port for TLS; set only by StartSecureZooKeeper
+	Data       string // the data directory
 
 	*process
-	main string // the class
+	main string // the Java main class
 	conf string // the path of zoo.cfg
 }
 
-// StartZooKeeper starts an ensemble of n servers, and waits until all serve. It
-// skips the test where java or the server is missing, and fails it if PAWL_REQUIRE
-// names zookeeper. Each setting is a line for zoo.cfg.
+// StartZooKeeper starts an ensemble of n servers, and waits until all serve requests. Each setting is
+// a line for zoo.cfg. If Java or ZooKeeper is missing, it skips the test, or fails it if PAWL_REQUIRE
+// names zookeeper.
 func StartZooKeeper(t testing.TB, n int, settings ...string) []*ZooKeeper {
 	t.Helper()
 	return StartZooKeeperOn(t, nil, n, settings...)
@@ -64,8 +63,8 @@ func StartZooKeeperOn(t testing.TB, peers *Peers, n int, settings ...string) []*
 	return start(t, addrs, configs...)
 }
 
-// StartSecureZooKeeper starts a server that takes clients over TLS as well, if
-// they have a certificate.
+// StartSecureZooKeeper starts a server that also accepts TLS connections, from clients with a
+// certificate.
 func StartSecureZooKeeper(t testing.TB, certs *Certificates) *ZooKeeper {
 	t.Helper()
 	Require(t, "zookeeper", "java")
@@ -155,15 +154,15 @@ func (z *ZooKeeper) await() {
 	z.t.Fatalf("the server on %s serves: not after %v: %v", z.Addr, patience, err)
 }
 
-// Mode returns standalone, leader or follower, and an error while the server
-// does not serve.
+// Mode returns "standalone", "leader" or "follower". It returns an error if the server is not serving
+// requests.
 func (z *ZooKeeper) Mode() (string, error) {
 	c, err := net.DialTimeout("tcp", z.Addr, time.Second)
 	if err != nil {
 		return "", err
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(time.Second)) // it may take a connection while it starts, and never answer
+	c.SetDeadline(time.Now().Add(time.Second)) // a starting server may accept a connection and never respond
 	if _, err := io.WriteString(c, "srvr"); err != nil {
 		return "", err
 	}
