@@ -55,8 +55,7 @@ func ExampleClient_List() {
 	// invoice/2 billing
 }
 
-// The old holder learns it with its next renewal. Until then only a token can stop its
-// writes.
+// The old holder finds out at its next renewal. Until then, only a fencing token can stop its writes.
 func ExampleClient_ForceRelease() {
 	client, _ := pawl.New(memory.New(nil), &pawl.Options{Label: "operator"})
 	defer client.Close()
@@ -111,7 +110,7 @@ func ExampleLease_Key() {
 	// Output: invoice/42
 }
 
-// Write the log, and count what you want to be warned of.
+// Log all events, and count those that you want to alert on.
 func ExampleObserver() {
 	observer := pawl.LogObserver(slog.Default())
 	lost, late := expvar.NewInt("locks_lost"), expvar.NewInt("locks_renewed_late")
@@ -120,7 +119,7 @@ func ExampleObserver() {
 		slog.Error("lock lost", "key", lease.Key(), "err", err)
 	}
 	observer.Renewed = func(lease *pawl.Lease, took, left time.Duration) {
-		if left < 10*time.Second { // of 30: the store is slow
+		if left < 10*time.Second { // of a 30 s TTL, so the renewal was late
 			late.Add(1)
 		}
 	}
@@ -140,11 +139,11 @@ func ExampleObserver() {
 
 func ExampleLogObserver() {
 	logger := slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{
-		Level: slog.LevelDebug, // without: only waiting, trouble and loss
+		Level: slog.LevelDebug, // at the default level, only waits, failures and losses are logged
 		ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 			switch a.Key {
 			case slog.TimeKey, "token", "waited", "held":
-				return slog.Attr{} // they are different each time
+				return slog.Attr{} // these differ between runs
 			}
 			return a
 		},
@@ -161,7 +160,7 @@ func ExampleLogObserver() {
 	// level=DEBUG msg="pawl: released" key=k
 }
 
-// A clock of one's own lets a test see what a suspended machine would.
+// A custom clock lets a test simulate a suspended machine.
 func ExampleClock() {
 	clock := new(laptop)
 	client, _ := pawl.New(memory.New(nil), &pawl.Options{TTL: 10 * time.Second, Clock: clock})
@@ -170,7 +169,7 @@ func ExampleClock() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	clock.slept.Store(int64(time.Hour)) // the lid was closed
+	clock.slept.Store(int64(time.Hour)) // the laptop slept for an hour
 	fmt.Println(lease.Check(0))
 	// Output: pawl: hold "k" (memory): lost: suspended
 }

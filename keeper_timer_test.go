@@ -9,8 +9,8 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// A run of the keeper may stand still, for example at the mutex of a claim. Meanwhile each renewal
-// that ends sets the timer, and each time the timer fires it starts a goroutine.
+// A run of the keeper may block, for example on a claim's mutex. Meanwhile each finished renewal sets
+// the timer, and each firing starts a goroutine. An overdue claim must still start only one run.
 func TestAnOverdueClaimStartsOneRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, err := New(memory.New(nil), nil)

@@ -16,7 +16,7 @@ func TestIdentityNeverRepeatsAnID(t *testing.T) {
 		all  sync.WaitGroup
 	)
 	for range clients {
-		i := driver.NewIdentity("same") // the label is no part of what tells clients apart
+		i := driver.NewIdentity("same") // clients with the same label must still differ
 		for range goroutines {
 			all.Go(func() {
 				for range each {
@@ -54,7 +54,7 @@ func TestParseIDParsesGeneratedIDs(t *testing.T) {
 func TestParseIDRejectsForeignIDs(t *testing.T) {
 	nonce := strings.Repeat("0f", 16)
 	for _, s := range []string{
-		"", "/", ".", "me", "42", nonce, nonce + ".1", // no label's slash
+		"", "/", ".", "me", "42", nonce, nonce + ".1", // no slash after a label
 		"a/" + nonce, "a/" + nonce + ".", "a/" + nonce + ".x", "a/" + nonce + ".1 ", "a/" + nonce + ".-1",
 		"a/" + nonce[1:] + ".1", "a/" + nonce + "0.1", "a/" + strings.ToUpper(nonce) + ".1", "a/" + nonce[2:] + "zz.1",
 		"a/" + nonce + "/1", "a/." + nonce + ".1",
@@ -65,8 +65,7 @@ func TestParseIDRejectsForeignIDs(t *testing.T) {
 	}
 }
 
-// An ID that can be parsed can be put together again. So two different strings are never
-// the same ID.
+// A parsed ID can be reassembled into its string, so two different strings are never the same ID.
 func FuzzParseID(f *testing.F) {
 	for _, s := range []string{"", "a/b", "/" + strings.Repeat("0", 32) + ".1", "l/a/" + strings.Repeat("9f", 16) + ".12~3", "x/" + strings.Repeat("0", 32) + ".~"} {
 		f.Add(s)

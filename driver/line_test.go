@@ -11,8 +11,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// FuzzLineKeepsTheOneRule plays any sequence of operations on a Line and on a
-// model of it, and compares what they answer and where they stand.
+// FuzzLineKeepsTheOneRule applies any sequence of operations to a Line and to a model of it, and
+// compares their results and their states.
 func FuzzLineKeepsTheOneRule(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 0, 0, 1, 0, 0, 3, 0, 0, 0, 0, 1, 0, 0})
 	for seed := range uint64(40) {
@@ -32,7 +32,7 @@ func FuzzLineKeepsTheOneRule(f *testing.F) {
 	})
 }
 
-// recipes are the claims that take part.
+// recipes are the weights and capacities that the claims can have.
 var recipes = []struct{ weight, capacity int }{
 	{1, 1}, {1, driver.Unlimited}, {driver.Unlimited, driver.Unlimited},
 	{1, 3}, {2, 3}, {3, 3}, {1, 2}, {2, 5}, {4, 5}, {driver.Unlimited - 1, driver.Unlimited},
@@ -43,19 +43,19 @@ type game struct {
 	line  driver.Line
 	model *model
 	now   driver.Instant
-	turns [5]int // of the IDs of each client
+	turns [5]int // the number in each client's current claim ID
 }
 
-// step plays one operation: what, by which client, with what claim, how much
-// later.
+// step plays one operation. Its arguments select the operation, the client, the claim's parameters,
+// and the time that passes first.
 func (g *game) step(what, who, claim, later byte) {
 	g.now.Clock += time.Duration(later%16) * time.Millisecond
-	g.now.Wall = g.now.Wall.Add(time.Duration(int8(later)) * time.Second) // set back as often as not
+	g.now.Wall = g.now.Wall.Add(time.Duration(int8(later)) * time.Second) // the wall clock jumps backwards half of the time
 	g.model.pass(g.now.Clock)
 	client := int(who) % len(g.turns)
 	id := fmt.Sprint(client, ".", g.turns[client])
 	if c := g.model.claims[id]; c == nil && g.model.granted[id] && g.model.lastID != id && !g.model.forced[id] {
-		g.turns[client]++ // nobody acquires again with an ID that has ended
+		g.turns[client]++ // a client never reuses the ID of an ended claim
 		id = fmt.Sprint(client, ".", g.turns[client])
 	}
 	shape := recipes[int(claim)%len(recipes)]
@@ -74,7 +74,7 @@ func (g *game) step(what, who, claim, later byte) {
 		g.acquire(c)
 	case 3:
 		if what&0x80 != 0 {
-			c.Grant.Token++ // not its own
+			c.Grant.Token++ // a wrong token
 		}
 		if what&0x40 != 0 {
 			c.Floor = g.model.top + uint64(claim)
@@ -89,12 +89,12 @@ func (g *game) step(what, who, claim, later byte) {
 			c.Keep = time.Duration(claim) * time.Millisecond
 		}
 		if what&0x40 != 0 {
-			c.Grant = driver.Grant{} // its answer was lost
+			c.Grant = driver.Grant{} // as if the response with the grant had been lost
 		}
 		err := g.line.Release(c, g.now)
 		g.compare("Release", c, err, g.model.release(c, g.now.Clock))
 		if g.model.claims[id] == nil {
-			g.turns[client]++ // its release was sent: the ID is used up
+			g.turns[client]++ // a released ID is never used again
 		}
 	case 6:
 		force := what&0x80 != 0
@@ -132,7 +132,7 @@ func (g *game) acquire(c driver.Claim) {
 	}
 }
 
-// place checks what a refused claim is told.
+// place checks the HeldError of a refused claim.
 func (g *game) place(c driver.Claim, err error) {
 	var h *driver.HeldError
 	errors.As(err, &h)
@@ -170,7 +170,7 @@ func (g *game) compare(op string, c driver.Claim, err error, want outcome) {
 	}
 }
 
-// same compares where the two stand.
+// same checks that the line and the model are in the same state.
 func (g *game) same() {
 	g.Helper()
 	g.model.pass(g.now.Clock)
@@ -203,7 +203,7 @@ func (g *game) same() {
 	g.sound(holding)
 }
 
-// sound checks the point of it all: nobody beside an exclusive holder.
+// sound checks safety: an exclusive holder is alone, and the holders don't exceed the capacity.
 func (g *game) sound(holding []string) {
 	g.Helper()
 	var units, capacity int64

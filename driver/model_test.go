@@ -7,14 +7,14 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A model is the one rule as the package documentation words it, with nothing
-// clever about it: it remembers all that ever happened on a key.
+// A model is a naive implementation of the granting rule in the package documentation. Unlike a Line,
+// it remembers everything that ever happened on a key.
 type model struct {
-	order   []string // live claims, as they came
+	order   []string // the live claims, in order of arrival
 	claims  map[string]*modelClaim
-	granted map[string]bool // was it ever?
+	granted map[string]bool // the IDs that were ever granted
 	forced  map[string]bool
-	lastID  string // the last grant went to it
+	lastID  string // the ID of the latest grant
 	top     uint64 // the greatest token of all grants and floors
 }
 
@@ -28,7 +28,7 @@ func newModel() *model {
 	return &model{claims: make(map[string]*modelClaim), granted: make(map[string]bool), forced: make(map[string]bool)}
 }
 
-// pass drops what has ended by now.
+// pass drops the claims that have expired by now.
 func (m *model) pass(now time.Duration) {
 	for _, id := range slices.Clone(m.order) {
 		if m.claims[id].ends <= now {
@@ -42,8 +42,8 @@ func (m *model) remove(id string) {
 	m.order = slices.DeleteFunc(m.order, func(x string) bool { return x == id })
 }
 
-// fits is the rule: weight of all live claims ahead + its own weight <=
-// capacity; and nobody overtakes a claim that waits.
+// fits is the granting rule: the weights of all live claims ahead of c, plus its own, must not exceed
+// its capacity, and no claim ahead of it may be waiting.
 func (m *model) fits(c driver.Claim) bool {
 	var ahead int64
 	for _, id := range m.order {
@@ -61,14 +61,14 @@ func (m *model) fits(c driver.Claim) bool {
 	return ahead+int64(c.Weight) <= int64(c.Capacity)
 }
 
-// An outcome is what an operation must answer.
+// An outcome is the expected result of an operation.
 type outcome string
 
 const (
 	yes    outcome = "done"
 	held   outcome = "held"
 	lost   outcome = "lost"
-	unsure outcome = "done or lost" // the line can't know
+	unsure outcome = "done or lost" // the line lacks the history to tell which
 )
 
 func (m *model) acquire(c driver.Claim, now time.Duration) outcome {

@@ -14,8 +14,7 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// A holder that was paused past its lease, and writes before any timer
-// has told it.
+// A holder has lost its lease, as after a long pause, and writes before it notices.
 func TestALateWriteOfALostLeaseIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, guard, j := new(memory.Store), new(fence.Memory), new(journal)
@@ -51,7 +50,7 @@ func TestALateWriteOfALostLeaseIsRefused(t *testing.T) {
 	})
 }
 
-// One token for the whole hold, however often it writes.
+// A lease keeps one token, however often its holder writes or renews.
 func TestAHolderWritesAsOftenAsItLikes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, guard, j := client(t, new(memory.Store)), new(fence.Memory), new(journal)
@@ -72,7 +71,8 @@ func TestAHolderWritesAsOftenAsItLikes(t *testing.T) {
 	})
 }
 
-// Readers hold together, and a writer's hold lies between.
+// Concurrent readers may write in any order of their tokens, but are fenced out once a later writer
+// has written.
 func TestReadersDoNotFenceEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, guard, j := client(t, new(memory.Store)), new(fence.Memory), new(journal)
@@ -112,7 +112,8 @@ func TestAWriteWithoutATokenIsRejected(t *testing.T) {
 	}
 }
 
-// A write that waits for its turn must not happen if its lease has ended meanwhile.
+// A write that is waiting for the guard must not run after its context is done, for example because
+// its lease was lost.
 func TestAWaitForTheTurnEndsWithTheContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		guard := new(fence.Memory)

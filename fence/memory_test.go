@@ -16,8 +16,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
-// A journal holds what was appended to resources. Like any memory, it keeps what
-// a failed write has left.
+// A journal records what was appended to resources. It has no rollback, so it keeps whatever a failed
+// write has appended.
 type journal struct {
 	mu      sync.Mutex
 	entries map[string][]string
@@ -49,8 +49,7 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// A write that has changed nothing leaves the resource as it was, and those who wait for it
-// still take turns.
+// A write that returns ErrNotWritten leaves the mark unchanged. Such writes still run one at a time.
 func TestAWriteThatChangesNothingStoresNoToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, writing := new(fence.Memory), 0

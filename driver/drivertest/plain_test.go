@@ -15,41 +15,41 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
-// A plain backend is the least that passes the suite: the one rule, a mutex
-// around it and a way to wake. It is what mistakes are planted in.
+// A plain backend is the simplest one that passes the suite: a driver.Line for each key, a mutex, and
+// a channel that wakes the waiters. The mutants add their bugs to it.
 type plain struct {
 	*lines
 	flaws *flaws
 }
 
-// lines is its store.
+// lines is the store of a plain backend.
 type lines struct {
-	mu      sync.Mutex // never held across anything that waits
+	mu      sync.Mutex // never held while waiting
 	epoch   time.Time
 	byKey   map[string]*driver.Line // guarded by mu
-	changed chan struct{}           // closed and replaced when room may have come; guarded by mu
+	changed chan struct{}           // closed and replaced when a key may have become available; guarded by mu
 }
 
-// flaws are the mistakes that can be planted; the zero value is none.
+// flaws are the bugs that a plain backend can have. The zero value has none.
 type flaws struct {
 	around  func(op string, l *driver.Line, c *driver.Claim, now *driver.Instant, do func() (*driver.Grant, *error))
 	traits  func(driver.Traits) driver.Traits
 	key     func(string) string                                  // changes a key before it is stored
-	prefix  func(key, prefix string) bool                        // instead of strings.HasPrefix
-	silent  func(op string, l *driver.Line, c driver.Claim) bool // wakes nobody
-	invalid bool                                                 // takes any claim
-	late    func(*driver.Line, driver.Claim) bool                // takes requests at any time
-	deaf    bool                                                 // Wait does not look before it sleeps
-	torn    bool                                                 // a call reads and writes in two steps
-	waiting bool                                                 // List yields those who wait, too
-	shallow bool                                                 // Inspect does not count beyond its limit
+	prefix  func(key, prefix string) bool                        // replaces strings.HasPrefix in List
+	silent  func(op string, l *driver.Line, c driver.Claim) bool // if it returns true, the operation wakes no waiters
+	invalid bool                                                 // claims are not validated
+	late    func(*driver.Line, driver.Claim) bool                // if it returns true, a request is accepted after its deadline
+	deaf    bool                                                 // Wait does not check the key before it sleeps
+	torn    bool                                                 // a call's read and write are not atomic
+	waiting bool                                                 // List also yields waiters
+	shallow bool                                                 // Inspect does not count the waiters beyond its limit
 }
 
 func newLines() *lines {
 	return &lines{epoch: time.Now(), byKey: make(map[string]*driver.Line), changed: make(chan struct{})}
 }
 
-// do runs f on the line of c.Key, and wakes those who wait.
+// do runs f on the line of c.Key, and wakes the waiters.
 func (p plain) do(op string, c driver.Claim, f func(*driver.Line, driver.Claim, driver.Instant) (driver.Grant, error)) (driver.Grant, error) {
 	key := c.Key
 	if p.flaws.key != nil {
@@ -203,8 +203,8 @@ func (p plain) Traits() driver.Traits {
 
 func (p plain) Close() error { return nil }
 
-// harness runs the suite on plain backends with flaws. A store with amnesia
-// does not survive a crash.
+// harness returns a Harness for plain backends with the flaws f. With amnesia, the store loses all
+// data in a crash.
 func harness(f *flaws, amnesia bool) drivertest.Harness {
 	return drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {

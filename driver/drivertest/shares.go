@@ -104,11 +104,11 @@ func counting() []check {
 			}
 			s.b.refuse(s.b.claim(key, 1, 3))
 			s.b.refuse(s.b.mutex(key))
-			for range 2 { // releasing what was never granted gives no unit back
+			for range 2 { // releasing a claim that was never granted must not free a unit
 				s.b.release(s.b.claim(key, 1, 3))
 			}
 			s.b.refuse(s.b.claim(key, 1, 3))
-			for range 3 { // nor does releasing again
+			for range 3 { // releasing a claim repeatedly must free only one unit
 				s.a.release(held[0].Claim)
 			}
 			s.b.take(s.b.claim(key, 1, 3))
@@ -159,7 +159,7 @@ func counting() []check {
 					if _, err := p.try(c); err == nil {
 						wins.Add(1)
 					} else if !errors.Is(err, driver.ErrHeld) {
-						p.release(c) // the outcome is unknown
+						p.release(c) // the outcome is unknown, so withdraw the claim
 					}
 				})
 			}

@@ -7,9 +7,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// The steps in this file use a TTL that is short enough to wait for. A pause of the test or
-// of the store may outlast such a TTL, even within one request. So each step fails only on an
-// answer that no pause can explain.
+// The steps in this file use a TTL that is short enough to wait for. A pause of the test or the store
+// can be longer than such a TTL, even within one request, so each step fails only on a response that
+// no pause can explain.
 
 // leave acquires c with a long TTL, shortens that to Harness.TTL with a renewal, and leaves the
 // claim to expire. The long TTL lets the acquire succeed however slow the machine is.
@@ -68,7 +68,7 @@ func excused(err error, sent time.Time, ttl time.Duration) bool {
 	return err != nil && !driver.Final(err) && over(sent, ttl)
 }
 
-// over reports whether ttl may have passed since sent, on the clock of the store.
+// over reports whether ttl may have passed since sent, by the store's clock.
 func over(sent time.Time, ttl time.Duration) bool { return time.Since(sent) >= ttl-drift(ttl) }
 
 // drift returns how far the test's and the store's clocks may drift apart over the given duration.

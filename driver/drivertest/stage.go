@@ -31,7 +31,7 @@ type stage struct {
 	admission *admission
 }
 
-// A process is one client program, with an identity of its own.
+// A process simulates one client program, with its own identity.
 type process struct {
 	driver.Backend
 	stage *stage
@@ -99,13 +99,13 @@ func lasting(ttl time.Duration, c driver.Claim) driver.Claim {
 	return c
 }
 
-// queued returns c as a claim that stays in the queue.
+// queued returns c with Queue set, so that it waits in the queue if the key is held.
 func queued(c driver.Claim) driver.Claim {
 	c.Queue = true
 	return c
 }
 
-// try makes one attempt.
+// try calls Acquire once.
 func (p *process) try(c driver.Claim) (granted, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -122,7 +122,7 @@ func (p *process) take(c driver.Claim) granted {
 	return p.taken(p.try(c))
 }
 
-// taken checks the answer to an attempt that must succeed.
+// taken checks the result of an attempt that must succeed.
 func (p *process) taken(h granted, err error) granted {
 	s, c := p.stage, h.Claim
 	s.Helper()
@@ -237,7 +237,7 @@ func (p *process) empty(key string) {
 	}
 }
 
-// emptyBy waits until nobody holds key, which has to be by the deadline.
+// emptyBy waits until key has no holder, and fails the check if it still has one after the deadline.
 func (p *process) emptyBy(deadline time.Time, key string) {
 	p.stage.Helper()
 	p.stage.by(deadline, "the end of all claims on "+key, func() bool { return len(p.inspect(key, 1).Holders) == 0 })
@@ -285,7 +285,7 @@ func (s *stage) notBefore(got, want time.Time, span time.Duration, what string) 
 // soon returns the deadline for something that should happen immediately: Harness.Prompt from now.
 func (s *stage) soon() time.Time { return time.Now().Add(s.prompt) }
 
-// describe prints an error that may be nil.
+// describe formats an error that may be nil.
 func describe(err error) string {
 	if err == nil {
 		return "a grant, or no error"

@@ -11,7 +11,7 @@ import (
 	"github.com/pawlock/pawl/driver/history"
 )
 
-// A script is a history written by hand: times are in milliseconds.
+// A script builds a history for a test. Its times are in milliseconds.
 type script struct {
 	history.History
 	start time.Time
@@ -34,7 +34,7 @@ func (s *script) holdBlock(id string, weight, capacity int, token uint64, block,
 
 func (s *script) end(hold, at int) { s.Ended(hold, s.at(at)) }
 
-// properties returns what is violated, each once.
+// properties returns the violated properties, sorted and without duplicates.
 func (s *script) properties() []string {
 	var names []string
 	for _, v := range s.Check() {
@@ -86,13 +86,13 @@ func TestHistoryDetectsViolations(t *testing.T) {
 			s.hold("b", 1, 1, 11, 150, 151)
 		}, []string{history.NoOverlap}},
 		"granted when it was over": {func(s *script) {
-			s.hold("a", 1, 1, 10, 0, 150) // too late to be of use
+			s.hold("a", 1, 1, 10, 0, 150) // the grant had expired when it arrived
 			s.hold("b", 1, 1, 11, 101, 120)
 		}, nil},
 		"ended twice": {func(s *script) {
 			a := s.hold("a", 1, 1, 10, 0, 1)
 			s.end(a, 50)
-			s.end(a, 90) // the first counts
+			s.end(a, 90) // only the first end counts
 			s.hold("b", 1, 1, 11, 51, 52)
 		}, nil},
 		"readers": {func(s *script) {
@@ -122,7 +122,7 @@ func TestHistoryDetectsViolations(t *testing.T) {
 		}, nil},
 		"the same token": {func(s *script) {
 			s.end(s.hold("a", 1, 1, 10, 0, 5), 6)
-			s.hold("b", 1, 1, 10, 4, 7) // asked before a was answered: no order, but no right to the token
+			s.hold("b", 1, 1, 10, 4, 7) // concurrent with a's request, so the order is free, but the tokens must differ
 		}, []string{history.DistinctTokens}},
 		"a token inside a block": {func(s *script) {
 			s.end(s.holdBlock("a", 1, 1, 10, 16, 0, 5), 6)
@@ -144,7 +144,7 @@ func TestHistoryDetectsViolations(t *testing.T) {
 		}, []string{history.TokenOrder}},
 		"a smaller token meanwhile": {func(s *script) {
 			s.hold("a", 1, reader, 10, 0, 5)
-			s.hold("b", 1, reader, 9, 1, 6) // nobody can tell which was first
+			s.hold("b", 1, reader, 9, 1, 6) // the requests overlap, so either order is valid
 		}, nil},
 		"writes in order": {func(s *script) {
 			s.end(s.hold("a", 1, 1, 10, 0, 1), 2)
@@ -184,7 +184,7 @@ func TestHistoryDetectsViolations(t *testing.T) {
 	}
 }
 
-// An overlap is described in words for people, not with the greatest number.
+// The message says "any number" instead of printing the value of driver.Unlimited.
 func TestAnOverlapHasAReadableMessage(t *testing.T) {
 	s := newScript()
 	s.hold("reader", 1, driver.Unlimited, 10, 0, 1)
@@ -195,7 +195,7 @@ func TestAnOverlapHasAReadableMessage(t *testing.T) {
 	}
 }
 
-// A long sound history stays sound, and one mistake anywhere in it is found.
+// A long valid history has no violations, and a single mistake anywhere in it is found.
 func TestHistoryFindsOneMistakeAmongMany(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
@@ -216,7 +216,7 @@ func TestHistoryFindsOneMistakeAmongMany(t *testing.T) {
 	}
 	check := func(holds []history.Hold) []history.Violation {
 		var h history.History
-		for _, i := range rand.Perm(len(holds)) { // in no order
+		for _, i := range rand.Perm(len(holds)) { // record the holds in random order
 			h.Ended(h.Granted(holds[i].Claim, holds[i].Sent, holds[i].Answered), holds[i].Until)
 		}
 		return h.Check()

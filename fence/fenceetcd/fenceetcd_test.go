@@ -26,7 +26,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testserver.Run(m)) }
 
-// connectAlone returns a client of the shared server, whose keys no other test sees.
+// connectAlone returns a client of the shared server, with its own key namespace.
 func connectAlone(t *testing.T) *clientv3.Client {
 	t.Helper()
 	store := connect(t, testserver.SharedEtcd(t, false))
@@ -46,7 +46,7 @@ func connect(t *testing.T, server *testserver.Etcd) *clientv3.Client {
 
 func token(number uint64) pawl.Token { return pawl.Token{Key: "k", Number: number} }
 
-// appended makes each value a key of its own.
+// appended is a counter that gives each pushed value its own key.
 var appended atomic.Int64
 
 func push(ctx context.Context, resource, value string) error {
@@ -86,7 +86,6 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// The mark outlives a crash of the server, as the data does.
 func TestAMarkIsAsDurableAsTheData(t *testing.T) {
 	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0]
 	write := func(number uint64) error {
@@ -107,8 +106,8 @@ func TestAMarkIsAsDurableAsTheData(t *testing.T) {
 	}
 }
 
-// A caller's transaction has conditions of its own, and writes to two resources: it is
-// made if they are met and both tokens are still good when it arrives.
+// A caller's transaction has its own conditions, and includes the checks for two resources. It commits
+// only if its conditions hold and both tokens are still current when it arrives.
 func TestACallersTransactionCommitsOnlyWithCurrentTokens(t *testing.T) {
 	store := connectAlone(t)
 	guard := fenceetcd.New(store, nil)
@@ -170,8 +169,8 @@ func TestACallersTransactionCommitsOnlyWithCurrentTokens(t *testing.T) {
 	}
 }
 
-// A later token that comes while a write is made ready makes it stale; an earlier one, or
-// one that shares, does not, and the write is sent again.
+// Another write lands while a write is being prepared. A higher token makes the prepared write stale.
+// After a lower, equal or compatible shared token, the guard resends it.
 func TestAnOvertakenWriteIsStaleOnlyAfterAGreaterConflictingToken(t *testing.T) {
 	store := connectAlone(t)
 	guard := fenceetcd.New(store, nil)
@@ -203,7 +202,7 @@ func TestAnOvertakenWriteIsStaleOnlyAfterAGreaterConflictingToken(t *testing.T) 
 	}
 }
 
-// A repeater carries each transaction out twice, and keeps a third copy.
+// A repeater commits each transaction twice, and keeps it so that a test can commit it again later.
 type repeater struct {
 	clientv3.KV
 	copies []clientv3.Txn
@@ -222,11 +221,12 @@ func (r *repeated) Else(o ...clientv3.Op) clientv3.Txn { r.Txn.Else(o...); retur
 
 func (r *repeated) Commit() (*clientv3.TxnResponse, error) {
 	r.by.copies = append(r.by.copies, r.Txn)
-	_, _ = r.Txn.Commit() // its answer is lost
+	_, _ = r.Txn.Commit() // simulates a lost response
 	return r.Txn.Commit()
 }
 
-// A write that arrives twice succeeds, and no copy of it is made after a greater token.
+// A write that arrives twice succeeds, but a duplicate that arrives after a higher token has no
+// effect.
 func TestADuplicateWriteSucceedsButNeverOverwritesAGreaterToken(t *testing.T) {
 	store := connect(t, testserver.SharedEtcd(t, false))
 	kv, resource := &repeater{KV: store}, testserver.Unique()
@@ -250,14 +250,13 @@ func TestADuplicateWriteSucceedsButNeverOverwritesAGreaterToken(t *testing.T) {
 	}
 }
 
-// If the server refuses a transaction, it leaves neither data nor a mark, and the error
-// does not say that the token is stale.
+// A transaction that the server rejects writes neither data nor a mark, and its error is not ErrStale.
 func TestATransactionThatTheServerRefuses(t *testing.T) {
 	store := connectAlone(t)
 	guard := fenceetcd.New(store, nil)
 	err := guard.Do(t.Context(), "r", token(9), func(ctx context.Context) error {
 		for range 2 {
-			fenceetcd.Queue(ctx, clientv3.OpPut("twice", "x")) // in one transaction a key is written once
+			fenceetcd.Queue(ctx, clientv3.OpPut("twice", "x")) // etcd rejects two puts of one key in a transaction
 		}
 		return nil
 	})
@@ -315,7 +314,7 @@ func TestAnOperationThatWouldBeLostPanics(t *testing.T) {
 	panics("after", func() { fenceetcd.Queue(after, clientv3.OpPut("a", "b")) })
 }
 
-// A server that does not answer is no verdict, and the caller's context bounds the wait.
+// If the server does not respond, Do returns when its context is done, and the error is not ErrStale.
 func TestAServerThatDoesNotAnswer(t *testing.T) {
 	proxy := testserver.StartProxy(t, testserver.SharedEtcd(t, false).Addr)
 	proxy.Blackhole()

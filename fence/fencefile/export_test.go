@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// RoundTrip fails the test unless text is refused, or means the same when it is
-// written again.
+// RoundTrip checks that text is either rejected, or parses to the same marks after it is encoded
+// again.
 func RoundTrip(t *testing.T, text []byte) {
 	first, err := parse(text)
 	if err != nil {

@@ -66,7 +66,8 @@ func token(number uint64) pawl.Token { return pawl.Token{Key: "k", Number: numbe
 
 func nothing(context.Context) error { return nil }
 
-// child writes its tokens, one by one, to the file beside the guard's.
+// child is the main function of a child process. It reads tokens from standard input, and appends each
+// one to path+".data" under the guard at path.
 func child(path string) {
 	g, err := fencefile.New(path)
 	if err != nil {
@@ -91,8 +92,8 @@ func child(path string) {
 	}
 }
 
-// A link to the directory leads to the same marks and to the same lock. A link to the
-// file would have a lock of its own, and is refused.
+// A symlink to the directory leads to the same marks and the same lock file. A symlink to the file
+// itself would get a different lock file, so New rejects it.
 func TestAllNamesOfTheFileAreOneGuard(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "real", "fence")
@@ -137,7 +138,8 @@ func symlink(t *testing.T, to, path string) {
 	}
 }
 
-// Whoever may write to the directory plants links where the guard makes files.
+// Anyone who may write to the directory could plant a symlink at a name where the guard creates a
+// file.
 func TestAPlantedLinkIsNotFollowed(t *testing.T) {
 	for _, name := range []string{"fence", "fence.lock", "fence.new"} {
 		for _, there := range []bool{true, false} {
@@ -162,7 +164,7 @@ func TestAPlantedLinkIsNotFollowed(t *testing.T) {
 	}
 }
 
-// A file that one may read is a file that one may lock.
+// Read permission is enough to flock a file, so the lock file must not be readable.
 func TestOnlyThoseWhoMayWriteTheLockCanLockIt(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("Windows has no such modes")
@@ -180,7 +182,7 @@ func TestOnlyThoseWhoMayWriteTheLockCanLockIt(t *testing.T) {
 	}
 }
 
-// A user with a strict umask, root say, must not lock the others out.
+// A user with a strict umask, such as root, must not lock other users out by replacing the file.
 func TestTheFileKeepsItsMode(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("Windows has no such modes")
@@ -201,7 +203,8 @@ func TestTheFileKeepsItsMode(t *testing.T) {
 	}
 }
 
-// Processes get tokens dealt at random, and the file of what they wrote rises.
+// Four processes each write every fourth token concurrently. The tokens in the data file must
+// increase.
 func TestProcessesWriteInTheOrderOfTheirTokens(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "fence")
 	const processes, tokens = 4, 120
@@ -270,7 +273,7 @@ func TestTheTokenIsInTheFileBeforeTheWrite(t *testing.T) {
 	}
 }
 
-// A file that is damaged lets nobody pass: it may have been cut after a later token.
+// A damaged file rejects every write, because the missing part may have held a higher token.
 func TestADamagedFileRefusesAll(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "fence")
 	g := guard(t, path)
@@ -303,7 +306,8 @@ func TestADamagedFileRefusesAll(t *testing.T) {
 }
 
 func TestNoWriteRunsIfItsTokenCannotBeStored(t *testing.T) {
-	// There is room for the name of the lock, and none for that of a new file of marks.
+	// The name is just short enough for the lock file, but too long for the temporary file that gets
+	// the new marks.
 	g := guard(t, filepath.Join(t.TempDir(), strings.Repeat("x", 255-len(".lock"))))
 	err := g.Do(t.Context(), "r", token(5), func(context.Context) error {
 		t.Error("the write was called, and its token is not on disk")
@@ -333,8 +337,8 @@ func TestAMissingDirectoryIsSaidAtOnce(t *testing.T) {
 	}
 }
 
-// A command that has the lock's file keeps the turn when the process that started
-// it is gone: here, has returned from its Do.
+// A child process that inherits the lock file keeps the guard locked after its parent is gone. Here
+// the parent only returns from Do.
 func TestAChildProcessKeepsTheInheritedFileLock(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("on Windows a child can't inherit the lock of a file")

@@ -18,7 +18,7 @@ import (
 	"github.com/pawlock/pawl/fence/fencetest"
 )
 
-// A ledger is a server's resource: what was posted to it, under a guard.
+// A ledger is a handler that records the bodies posted to each resource.
 type ledger struct {
 	mu      sync.Mutex
 	entries map[string][]string
@@ -48,8 +48,8 @@ func (l *ledger) read(resource string) []string {
 
 func resource(r *http.Request) string { return r.URL.Query().Get("resource") }
 
-// A remote is a guard whose resources are on a server: what its write appends is
-// sent in one request.
+// A remote is a guard whose resources are on an HTTP server. It sends everything that a write appends
+// in one request.
 type remote struct {
 	url    string
 	client *http.Client
@@ -86,7 +86,7 @@ func (g *remote) Do(ctx context.Context, name string, token pawl.Token, write fu
 	return nil
 }
 
-// The promises of a guard hold over the wire, for what a write sends.
+// A guard's guarantees also hold over HTTP, for the data that a write sends.
 func TestConformance(t *testing.T) {
 	fencetest.Run(t, fencetest.Harness{
 		New: func(t *testing.T) fencetest.Store {

@@ -1,4 +1,4 @@
 package fencehttp
 
-// Parse is how a server reads the field.
+// Parse exports the server's parser of the Fencing-Token header to the tests.
 var Parse = parse

@@ -23,7 +23,7 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// post serves one POST of h, with the field unless that is "".
+// post sends one POST to h, with field as its Fencing-Token header unless field is empty.
 func post(h http.Handler, path, field string) *http.Response {
 	r := httptest.NewRequest(http.MethodPost, path, strings.NewReader("body"))
 	if field != "" {
@@ -34,12 +34,12 @@ func post(h http.Handler, path, field string) *http.Response {
 	return w.Result()
 }
 
-// text is a handler that answers with a text.
+// text returns a handler that responds with s.
 func text(s string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, s) })
 }
 
-// unserved is a handler that must not be called.
+// unserved returns a handler that fails the test if it is called.
 func unserved(t *testing.T) http.Handler {
 	return http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		t.Errorf("the request with %q was served", r.Header.Get("Fencing-Token"))
@@ -109,7 +109,7 @@ func TestALateRequestOfALostLeaseIsAnsweredWith412(t *testing.T) {
 		t.Errorf("got %v, want %v", err, &want)
 	}
 	var problem map[string]any
-	if err := json.Unmarshal([]byte(body(t, resp)), &problem); err != nil { // Refusal has left the body as it was
+	if err := json.Unmarshal([]byte(body(t, resp)), &problem); err != nil { // Refusal must leave the body readable
 		t.Fatal(err)
 	}
 	if problem["type"] != "urn:pawl:problem:stale-token" || problem["status"] != 412.0 || problem["token"] != stale.String() || problem["highest"] != want.Highest.String() {
@@ -123,7 +123,7 @@ func TestALateRequestOfALostLeaseIsAnsweredWith412(t *testing.T) {
 	}
 }
 
-// The token goes on from the request to whatever its handler calls.
+// The request's token is in the handler's context, so it reaches whatever the handler calls.
 func TestAHandlerHasTheTokenOfItsRequest(t *testing.T) {
 	want := pawl.Token{Key: "lock", Number: 5}
 	served := 0
@@ -144,8 +144,8 @@ func TestAHandlerHasTheTokenOfItsRequest(t *testing.T) {
 	}
 }
 
-// If a holder's reads over HTTP are seen by the resource, nobody changes the data until
-// the holder writes.
+// With Options.Reads, a read raises the mark too, so an earlier holder can't change the data between a
+// holder's read and its write.
 func TestAGuardedReadFencesOutOlderTokens(t *testing.T) {
 	do := func(h http.Handler, method, field string) int {
 		r := httptest.NewRequest(method, "/r", nil)
@@ -195,13 +195,13 @@ func TestARequestThatNamesItsHoldWronglyIsNotServed(t *testing.T) {
 		{"/r lock:x", 400, "malformed"},
 		{"/r lock:x:0", 400, "malformed"},
 		{"/r lock:y:5", 400, "malformed"},
-		{"/r lock:x:5 ", 200, ""}, // the space is not the value's
+		{"/r lock:x:5 ", 200, ""}, // trailing space is not part of the value
 		{"/r  lock:x:5", 400, "malformed"},
 		{"/r lock:x:5, /s lock:x:5", 400, "malformed"},
 		{"/r lock:x:5,", 400, "malformed"},
 		{"/r lo%ck:x:5", 400, "malformed"},
 		{"/r l\xc3\xa4ck:x:5", 400, "malformed"},
-		{"/s lock:x:5", 400, "malformed"}, // of another resource than the request's
+		{"/s lock:x:5", 400, "malformed"}, // names another resource than the request's path
 		{"/%72 lock:x:5", 200, ""},
 		{"/r %6Cock:x:5", 200, ""},
 		{" lock:x:5", 400, "malformed"},
@@ -233,16 +233,16 @@ func TestARequestThatNamesItsHoldWronglyIsNotServed(t *testing.T) {
 	}
 }
 
-// One forged request must not shut out those who hold the lock.
+// One forged request must not lock out the real holders.
 func TestAForgedTokenShutsNobodyOut(t *testing.T) {
 	h := fencehttp.Guard(new(fence.Memory), text("ok"), &fencehttp.Options{Reads: true, Lock: func(r *http.Request) string { return "lock of " + r.URL.Path }})
 	for _, c := range []struct {
 		method, field string
 		status        int
 	}{
-		{http.MethodPost, "/r lock%20of%20/r:x:18446744073709551615", 400}, // no store grants it
+		{http.MethodPost, "/r lock%20of%20/r:x:18446744073709551615", 400}, // higher than any real token
 		{http.MethodPost, "/r lock%20of%20/r:x:9007199254740992", 400},
-		{http.MethodPost, "/r mine:x:1", 409}, // the first to write does not choose the lock
+		{http.MethodPost, "/r mine:x:1", 409}, // with Options.Lock, the first writer can't choose the lock
 		{http.MethodGet, "/r mine:x:1", 409},
 		{http.MethodPost, "/r lock%20of%20/r:x:5", 200},
 	} {
@@ -256,7 +256,8 @@ func TestAForgedTokenShutsNobodyOut(t *testing.T) {
 	}
 }
 
-// A client invents URLs, and names of locks of 60 KB.
+// A client that invents URLs and 60 KB lock names must neither lock out real holders nor fill the
+// guard's memory.
 func TestARedirectedOrRejectedRequestStoresNoToken(t *testing.T) {
 	file, err := fencefile.New(filepath.Join(t.TempDir(), "fence"))
 	if err != nil {
@@ -287,7 +288,7 @@ func TestARedirectedOrRejectedRequestStoresNoToken(t *testing.T) {
 	runtime.KeepAlive(guard)
 }
 
-// heap returns how many bytes are in use.
+// heap returns the size of the live heap in bytes.
 func heap() uint64 {
 	var m runtime.MemStats
 	runtime.GC()
@@ -313,7 +314,7 @@ func TestSafeMethodsAreNotGuarded(t *testing.T) {
 	}
 }
 
-// A spy is a guard that tells what the write has returned, and fails as it is told.
+// A spy is a guard that records the write's error, and can be made to fail afterwards.
 type spy struct {
 	write, fails error
 }
@@ -342,7 +343,7 @@ func TestTheHandlersResponseIsPassedThrough(t *testing.T) {
 	}
 }
 
-// A refusal whose body was cut must not look like a success.
+// A refusal with a truncated body must not look like a success.
 func TestARefusalThatCanNotBeReadIsNoSuccess(t *testing.T) {
 	guard := new(fence.Memory)
 	post(fencehttp.Guard(guard, text("ok"), nil), "/r", "/r lock:x:5")
@@ -361,7 +362,7 @@ func TestARefusalThatCanNotBeReadIsNoSuccess(t *testing.T) {
 	}
 }
 
-// If the handler refuses a request, nothing was written, so nothing must be committed.
+// If the handler responds with an error, nothing was written, so the guard must not commit.
 func TestAnAnswerThatIsAnErrorFailsTheWrite(t *testing.T) {
 	s := new(spy)
 	resp := post(fencehttp.Guard(s, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no such invoice", 404) }), nil), "/r", "/r lock:x:5")
@@ -370,7 +371,7 @@ func TestAnAnswerThatIsAnErrorFailsTheWrite(t *testing.T) {
 	}
 }
 
-// The handler says that it is done, and the commit fails: nobody may be told so.
+// If the handler succeeds but the commit fails, the client must not get the handler's response.
 func TestAGuardThatFailsAfterTheWriteIsNoSuccess(t *testing.T) {
 	s := &spy{fails: errors.New("commit: password=hunter2")}
 	resp := post(fencehttp.Guard(s, text("done"), nil), "/r", "/r lock:x:5")
@@ -392,7 +393,6 @@ func TestAnAnswerThatIsTooLongFailsTheWrite(t *testing.T) {
 	}
 }
 
-// A handler that is paused keeps later holders out until it has ended.
 func TestARunningHandlerBlocksLaterHolders(t *testing.T) {
 	paused, resume := make(chan struct{}), make(chan struct{})
 	var order []string

@@ -136,7 +136,7 @@ func (s *stage) Context() context.Context { return s.ctx }
 // drawn is a counter that makes resource names unique, even among tests that share a store.
 var drawn atomic.Int64
 
-// resource returns the name of a resource that nobody else uses.
+// resource returns a new, unique resource name.
 func (s *stage) resource() string { return fmt.Sprintf("%s#%d", s.Name(), drawn.Add(1)) }
 
 // exclusive and shared return tokens of the lock that most tests use.

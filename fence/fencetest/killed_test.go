@@ -11,8 +11,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
-// mutantEnv is set in the process that TestSuiteKillsMutants starts, since a suite
-// that fails is what is wanted there and would fail the test here.
+// mutantEnv is set in the child process that TestSuiteKillsMutants starts. The suite runs there
+// because its expected failures would otherwise fail this process's tests.
 const mutantEnv = "PAWL_TEST_MUTANT"
 
 func harness(p plain) fencetest.Harness {

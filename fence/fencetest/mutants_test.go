@@ -11,11 +11,10 @@ import (
 	"github.com/pawlock/pawl/fence"
 )
 
-// A mutant is a guard with one mistake, of the kind that people make who write
-// their own.
+// A mutant is a guard with one bug, of a kind that is common in home-made guards.
 type mutant struct {
 	name    string
-	killers []string // the promises whose subtests fail
+	killers []string // the promises whose subtests must fail
 	guard   plain
 }
 
@@ -109,21 +108,21 @@ func stale(m fence.Mark, r string, t pawl.Token) error {
 	return &fence.StaleError{Resource: r, Token: t, Highest: pawl.Token{Key: m.Key, Number: max(m.Exclusive, m.Shared)}}
 }
 
-// plain says how a guard goes wrong. The zero value is sound.
+// plain lists the bugs that a guard can have. The zero value has none.
 type plain struct {
 	raise    func(m fence.Mark, r string, t pawl.Token) (fence.Mark, error)
 	resource func(string) string
 	after    func(err error, forget func()) error
 
-	alone    bool // the marks of a guard are its own
-	open     bool // the write is outside of the step
-	racy     bool // a resource without a mark has one made for each who asks
-	trusting bool // takes all input
-	deaf     bool // goes on when the context has ended
-	stuck    bool // after a panic
-	lazy     bool // the mark is raised by a write, and not by the token
+	alone    bool // guards don't share their marks
+	open     bool // the write is not atomic with the check of its token
+	racy     bool // concurrent first writes to a resource all pass the check
+	trusting bool // arguments are not validated
+	deaf     bool // the context's cancellation is ignored
+	stuck    bool // the guard stays locked after a panic
+	lazy     bool // the mark is raised only if the write appends something
 
-	lowestFirst bool // no mistake: the order in which the barrier lets requests go
+	lowestFirst bool // not a bug: the order in which barrier releases the requests
 }
 
 // A server keeps marks, and what was written.
@@ -228,7 +227,7 @@ func (g *guard) Do(ctx context.Context, resource string, token pawl.Token, write
 		end()
 	case g.stuck:
 		err := write(inner)
-		end() // not after a panic
+		end() // the bug: a panic skips this
 		return err
 	default:
 		defer end()
@@ -244,8 +243,9 @@ func (g *guard) Do(ctx context.Context, resource string, token pawl.Token, write
 	return g.ended(name, write(inner))
 }
 
-// barrier holds a request until all workers have sent theirs, because the clock of a bubble moves
-// only then. The requests go on in the order of their tokens, so no luck decides who meets whom.
+// barrier delays a request until all workers have sent theirs, which works because a synctest bubble's
+// clock advances only then. The requests continue in token order, so the interleaving is
+// deterministic.
 func (g *guard) barrier(token pawl.Token) {
 	rank := time.Duration(token.Number % 1000)
 	if !g.lowestFirst {

@@ -44,7 +44,7 @@ func sharesAndExclusivesFenceEachOther(s *stage) {
 	s.refuse(g, r, exclusive(4), shared(5))
 	s.accept(g, r, exclusive(6))
 	s.refuse(g, r, shared(5), exclusive(6))
-	s.accept(g, r, shared(6)) // a writer that has become a reader
+	s.accept(g, r, shared(6)) // a writer that has downgraded to a reader
 	s.accept(g, r, shared(7))
 	s.refuse(g, r, exclusive(6), shared(7))
 

@@ -73,8 +73,8 @@ func nested(s *stage) {
 	s.accept(g, other, exclusive(5))
 }
 
-// oneStep lets a holder pause between the check of its token and its write: a
-// later holder must not get in between.
+// oneStep pauses a holder between the check of its token and its write. Its write must not land after
+// that of a later holder.
 func oneStep(s *stage) {
 	for range 3 {
 		early, late, r := s.Guard(), s.Guard(), s.resource()

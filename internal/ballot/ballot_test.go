@@ -23,14 +23,14 @@ var (
 	barred  = ballot.Answer{Verdict: ballot.Yes, Value: 10, Barred: true}
 )
 
-// The answers decide as soon as the rest can't change anything, and not before.
+// The outcome is decided as soon as the outstanding responses can't change it, and no earlier.
 func TestAnElectionIsDecidedAsSoonAsItCanBe(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		nodes   int
-		answers []ballot.Answer // in the order they come; from the first node on
+		answers []ballot.Answer // in order of arrival, from node 0 upwards
 		want    ballot.Outcome
-		at      int // the answer that decides it; one more than there are for none
+		at      int // the number of the deciding response, from 1; len(answers)+1 if none decides
 	}{
 		{"all agree", 5, []ballot.Answer{yes(10), yes(10), yes(10), yes(10), yes(10)}, ballot.Won, 3},
 		{"a majority agrees", 5, []ballot.Answer{yes(10), held, yes(10), unknown, yes(10)}, ballot.Won, 5},
@@ -62,7 +62,8 @@ func TestAnElectionIsDecidedAsSoonAsItCanBe(t *testing.T) {
 	}
 }
 
-// Values that differ are confirmed, by Q of those who granted no more.
+// If the nodes grant different values, the highest in the first majority becomes the token. A majority
+// of nodes, each with a value no higher than the token, must confirm it.
 func TestValuesThatDifferAreConfirmed(t *testing.T) {
 	a, _ := ballot.Begin(5, 0, deadline, ttl)
 	a.Acquired(0, yes(30), 0)
@@ -94,8 +95,8 @@ func TestValuesThatDifferAreConfirmed(t *testing.T) {
 	}
 }
 
-// Two of three who granted are no majority of five: others may get one of the rest,
-// with a smaller token.
+// Confirmations from two of the three granting nodes are not a majority of five. A later claim's
+// majority could miss both of them, and get a lower token.
 func TestATokenIsConfirmedByAMajorityOfAll(t *testing.T) {
 	a, _ := ballot.Begin(5, 0, deadline, ttl)
 	for node, value := range []uint64{30, 10, 20} {
@@ -114,7 +115,7 @@ func TestATokenIsConfirmedByAMajorityOfAll(t *testing.T) {
 	}
 }
 
-// An election that was won too late was not won.
+// A majority that arrives when the TTL is nearly used up does not count, and its grants are released.
 func TestAnElectionThatIsWonTooLateFails(t *testing.T) {
 	last := ttl - ballot.Allowance(ttl)
 	for _, test := range []struct {
@@ -133,12 +134,12 @@ func TestAnElectionThatIsWonTooLateFails(t *testing.T) {
 	}
 }
 
-// Renewals are counted out of all nodes: who never granted can't make up for one
-// that has lost the hold.
+// A renewal needs a majority of all nodes. A node that never granted the claim can't make up for one
+// that has lost it.
 func TestARenewalNeedsAMajorityOfAllNodes(t *testing.T) {
 	for _, test := range []struct {
 		name    string
-		answers []ballot.Answer // of the three that granted, of five
+		answers []ballot.Answer // from the three of the five nodes that granted
 		want    ballot.Result
 	}{
 		{"all renew", []ballot.Answer{yes(0), yes(0), yes(0)}, ballot.Carried},
@@ -186,8 +187,8 @@ func TestALateGrantDoesNotKeepAnOldLeaseAlive(t *testing.T) {
 	}
 }
 
-// Whatever is answered in whatever order, each node that may have something in
-// the end is sent a release, and none before it can be of use.
+// For any responses in any order, each node that may have granted the claim eventually gets a release.
+// No release is sent while it could still overtake that node's acquire.
 func TestEveryNodeThatMayHaveGrantedGetsARelease(t *testing.T) {
 	for seed := range uint64(3000) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -249,7 +250,7 @@ func TestEveryNodeThatMayHaveGrantedGetsARelease(t *testing.T) {
 	}
 }
 
-// A node that has not answered in time may still have granted.
+// A node that has not responded in time may still have granted the claim.
 func TestANodeThatTimedOutGetsARelease(t *testing.T) {
 	a, _ := ballot.Begin(3, 0, deadline, ttl)
 	a.Acquired(0, yes(10), 0)
@@ -263,7 +264,7 @@ func TestANodeThatTimedOutGetsARelease(t *testing.T) {
 	}
 }
 
-// A clock is judged by what it shows, and how long the answer took.
+// A clock step is detected from the time that a node reports, allowing for the request's latency.
 func TestAClockStepIsDetected(t *testing.T) {
 	base := time.UnixMicro(1_700_000_000_000_000)
 	at := func(d time.Duration) time.Time { return base.Add(d) }
@@ -299,8 +300,8 @@ func TestAClockStepIsDetected(t *testing.T) {
 	}
 }
 
-// One release is sent to a node that did not answer, and another only if it has
-// granted after all: that may have come after the first.
+// A node that did not respond gets one release. It gets a second one only if its grant arrives after
+// all, because the node may have made that grant after the first release.
 func TestANodeThatDidNotAnswerIsReleasedOnce(t *testing.T) {
 	a, _ := ballot.Begin(3, 0, deadline, ttl)
 	a.Acquired(0, held, 0)
@@ -316,13 +317,13 @@ func TestANodeThatDidNotAnswerIsReleasedOnce(t *testing.T) {
 	}
 }
 
-// The hold has ended by itself. The nodes without a grant confirm the release, and one of
-// the others says that it is gone. That is no success yet, however long the rest takes.
+// The lease has expired. The nodes that never granted it confirm the release, and one granting node
+// says that the claim is gone. That is not a success yet, however long the other nodes take.
 func TestAReleaseOfALostHoldIsNoSuccess(t *testing.T) {
 	for _, test := range []struct {
 		name   string
-		first  ballot.Answer // of a node that had granted
-		before ballot.Result // while the others are silent
+		first  ballot.Answer // the response of the first granting node
+		before ballot.Result // the result while the other granting nodes are silent
 	}{
 		{"lost", gone, ballot.Pending},
 		{"held", yes(0), ballot.Carried},

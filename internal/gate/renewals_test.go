@@ -12,7 +12,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
-// A call begins every second, and an answer takes ten.
+// A call begins every second, and each request takes ten seconds.
 func TestRenewalsTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var (
@@ -28,7 +28,7 @@ func TestRenewalsTakeTurns(t *testing.T) {
 		}
 		for i, call := range []struct {
 			claim driver.Claim
-			sent  time.Duration // of the request that answers it, in seconds
+			sent  time.Duration // when the request that serves this call is sent, in seconds
 		}{
 			{driver.Claim{TTL: time.Minute}, 0},
 			{driver.Claim{TTL: time.Minute}, 10},

@@ -10,7 +10,7 @@ func TestTheOldestIsForgotten(t *testing.T) {
 	for i := range size {
 		m.Set(i, "a")
 	}
-	m.Set(0, "b") // known: nothing is forgotten for it, and it is as old as before
+	m.Set(0, "b") // updating a key evicts nothing, and does not make the key newer
 	if v, ok := m.Get(0); !ok || v != "b" {
 		t.Errorf("a key that was set again: got %q, %v, want b", v, ok)
 	}

@@ -16,16 +16,16 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
-// A script answers with its steps in turn, and then repeats the last.
+// A script responds to each request with its next step, and then repeats the last step.
 type script struct {
 	steps []step
 	start time.Time
-	at    []time.Duration // of each request
+	at    []time.Duration // the time of each request, since start
 }
 
 type step struct {
 	status int
-	header []string // names and values in turn
+	header []string // alternating names and values
 }
 
 func (s *script) RoundTrip(r *http.Request) (*http.Response, error) {

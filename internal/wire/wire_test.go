@@ -19,7 +19,7 @@ func connect(w *wire.Wire) (client, server net.Conn) {
 	return client, server
 }
 
-// read returns the next byte, or the error of a minute without one.
+// read returns the next byte, or an error if none arrives within a minute.
 func read(c net.Conn) (string, error) {
 	c.SetReadDeadline(time.Now().Add(time.Minute))
 	b := make([]byte, 1)

@@ -10,14 +10,14 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// A bubble that is left with goroutines in it fails: these have ended by themselves,
-// a rest after their last function.
+// synctest fails the test if any goroutine is left at its end, so the workers must have exited by
+// themselves, one idle timeout after their last function.
 func TestWorkersExitAfterTheirIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := workers.New(make(chan struct{}), time.Second)
 		for range 3 {
 			done := 0
-			for range 100 { // more than may rest
+			for range 100 { // more than the maximum number of idle workers
 				w.Start(func() { done++; time.Sleep(time.Millisecond) })
 				synctest.Wait()
 			}
@@ -30,8 +30,8 @@ func TestWorkersExitAfterTheirIdleTimeout(t *testing.T) {
 	})
 }
 
-// Without a bound they rest until they are stopped, and whatever is started after
-// that runs all the same.
+// Without an idle timeout, workers wait until they are stopped. A function that is started after that
+// still runs.
 func TestStoppedWorkersEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stopped := make(chan struct{})
@@ -48,7 +48,8 @@ func TestStoppedWorkersEnd(t *testing.T) {
 	})
 }
 
-// Requests share timers. Each still has its caller's values, and nearly all of its time.
+// Requests share timers, but each still has its caller's context values, and nearly all of its
+// timeout.
 func TestARequestEndsAtItsTimeoutAndNotWithItsCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type key struct{}

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// A scripted connection has all its answers ready.
+// A scripted connection returns prepared responses.
 type scripted struct {
 	net.Conn
 	answers *bytes.Reader
@@ -46,7 +46,8 @@ func TestALeaderThatIsCutOffIsNoOtherEnsemble(t *testing.T) {
 	}
 }
 
-// Two ensembles are reported only after a whole greeting of each, and two replies of the first.
+// SameEnsemble reports different ensembles only after a complete handshake with each server, and two
+// replies from the first.
 func FuzzSameEnsemble(f *testing.F) {
 	known, unknown, reply := []byte{3: 36, 11: 1, 39: 0}, []byte{3: 36, 39: 0}, []byte{3: 16, 19: 0}
 	whole := slices.Concat(known, reply, reply)
