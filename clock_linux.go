@@ -20,7 +20,7 @@ import (
 // clock and the monotonic clock, which time.Now reads anyway. A suspension changes that offset, so
 // the cached result is valid while the offset stays the same.
 type realClock struct {
-	start      time.Time     // when the clock was made
+	start      time.Time     // when the clock was created
 	base       time.Duration // CLOCK_BOOTTIME minus CLOCK_MONOTONIC at start
 	slept      atomic.Int64  // the highest total suspend time measured so far, in nanoseconds
 	wallOffset atomic.Int64  // the wall clock's offset from the monotonic clock at the last measurement

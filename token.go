@@ -39,7 +39,7 @@ func ParseToken(text string) (Token, error) {
 	bad := func(why string) (Token, error) {
 		return Token{}, &FieldError{Field: "Token", Why: fmt.Sprintf("%.80q %s: the format is NAME:MODE:NUMBER, as in deploy:x:17", text, why)}
 	}
-	// Cut from the end, because the name may contain colons.
+	// Split from the end, because the name may contain colons.
 	head, digits, found := cutLast(text)
 	key, mode, both := cutLast(head)
 	if !found || !both {
@@ -100,7 +100,7 @@ func TokenFromContext(ctx context.Context) (Token, bool) {
 	return t, ok
 }
 
-// cutLast cuts s at its last colon.
+// cutLast splits s at its last colon.
 func cutLast(s string) (before, after string, found bool) {
 	i := strings.LastIndexByte(s, ':')
 	if i < 0 {

@@ -16,10 +16,10 @@ import (
 // Even an old read of the whole queue therefore includes everything that can still block a claim in
 // it. When a claim's turn comes, it needs to reread only the keys ahead of it that have changed.
 type lastRead struct {
-	mu       sync.Mutex // held during the reads
+	mu       sync.Mutex // stays locked while etcd is being read
 	revision int64      // etcd's revision at the last read of the whole queue; guarded by mu
 	latest   int64      // etcd's revision at the last read, whole or partial; guarded by mu
-	entries  []entry    // in order of arrival; guarded by mu
+	entries  []entry    // the queue, in order of arrival; guarded by mu
 }
 
 // maxOps is the most operations that we put in a transaction: the lowest --max-txn-ops that pawl
@@ -113,7 +113,7 @@ func (r *lastRead) readKeys(ctx context.Context, b *backend, lock string, entrie
 	return nil
 }
 
-// index returns where e is in the queue, or would be.
+// index returns e's position in the queue, or the position at which it would be inserted.
 func (r *lastRead) index(e *entry) (i int, found bool) {
 	return slices.BinarySearchFunc(r.entries, e, byArrival)
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// wrap gives an error of etcd its kind: whether etcd has certainly done nothing, and whether
-// it will always say so.
+// wrap classifies an etcd error. It adds driver.ErrRefused if etcd has certainly done nothing, and
+// fs.ErrPermission or driver.ErrUnsupported if a retry would fail in the same way.
 func wrap(err error) error {
 	is := func(kinds ...error) bool {
 		return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
@@ -64,7 +64,7 @@ func connectionClosed(err error) bool {
 	return status.Code(err) == codes.Unavailable && slices.ContainsFunc([]string{"error reading from server", "transport is closing", "desc = write "}, says)
 }
 
-// refused adds to err that nothing was done.
+// refused wraps err in driver.ErrRefused, unless err already says that nothing was done.
 func refused(err error) error {
 	if saysNothingWasDone(err) {
 		return err
@@ -84,14 +84,17 @@ func saysNothingWasDone(err error) bool {
 	return driver.Final(err) || errors.Is(err, driver.ErrRefused)
 }
 
-// badCertificate reports whether one side has rejected the certificate of the other. gRPC
-// keeps only the text of such an error. TLS 1.2 calls a missing certificate a handshake failure.
+// badCertificate reports whether the client or the server has rejected the other's certificate. It
+// matches the message, because gRPC keeps only the text of such an error. TLS 1.2 reports a missing
+// certificate as a handshake failure.
 func badCertificate(err error) bool {
 	_, why, _ := strings.Cut(err.Error(), "tls: ")
 	return strings.Contains(why, "certificate") || strings.HasPrefix(why, "handshake failure")
 }
 
-// rejection returns an error if a certificate is why a login has timed out. The client does not tell.
+// rejection checks whether a login timed out because a certificate was rejected, and returns that
+// error if so. The etcd client reports only the timeout, so rejection connects again without
+// credentials to find the cause.
 func rejection(c clientv3.Config) error {
 	if c.TLS == nil {
 		return nil

@@ -12,16 +12,18 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// A refusal tells the caller that nothing was done. Then it withdraws no claim, and takes a claim
-// that is gone for a lost one. But a busy etcd may refuse only the last request of a call, or only
-// the second copy of a request.
+// driver.ErrRefused tells the caller that nothing was done. The caller then does not withdraw its
+// claim, and treats a missing claim as lost. But an overloaded etcd may reject only the last of a
+// call's requests, or only the duplicate of a request, after an earlier one took effect. The functions
+// in this file report such a rejection as an unknown outcome.
 
-// busy reports whether err is a refusal after which the caller may try again.
+// busy reports whether err is a temporary rejection, which the caller may retry.
 func busy(err error) bool {
 	return errors.Is(err, driver.ErrRefused) && !driver.Final(err) && !errors.Is(err, fs.ErrPermission)
 }
 
-// afterChange returns the error of a call that may have changed the line.
+// afterChange returns the error to report for a call that may already have changed the queue. A
+// temporary rejection becomes an unknown outcome.
 func afterChange(err error) error {
 	if busy(err) {
 		return retry.Unknown(err)
@@ -29,8 +31,9 @@ func afterChange(err error) error {
 	return err
 }
 
-// checkRefusal returns the error of a transaction that changes key. A refusal is an unknown outcome
-// if the key shows that change, or if it can't be read.
+// checkRefusal returns the error to report for a failed transaction that changes key. After a
+// temporary rejection it reads the key. If that read fails, or the function shows finds the change in
+// the result, the outcome is reported as unknown.
 func (b *backend) checkRefusal(ctx context.Context, err error, key string, shows func([]*mvccpb.KeyValue) bool) error {
 	if !busy(err) {
 		return err
@@ -41,7 +44,7 @@ func (b *backend) checkRefusal(ctx context.Context, err error, key string, shows
 	return err
 }
 
-// get reads one key, if it is there.
+// get reads one etcd key. The result is empty if the key does not exist.
 func (b *backend) get(ctx context.Context, key string) ([]*mvccpb.KeyValue, error) {
 	got, err := ask(ctx, b, func(ctx context.Context, c connection) (*clientv3.GetResponse, error) {
 		return c.Get(ctx, key)

@@ -41,7 +41,7 @@ func (m *Memory) Do(ctx context.Context, resource string, token pawl.Token, writ
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	defer func() { <-r.turn }() // also if write panics
+	defer func() { <-r.turn }() // deferred, so that the next write can run even if this one panics
 	if ctx.Err() != nil {       // the lease may have been lost while we waited for another write
 		return context.Cause(ctx)
 	}

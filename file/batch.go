@@ -31,7 +31,7 @@ type keyGroup struct {
 type request struct {
 	acquires string // the ID of the claim, if this is an Acquire
 	op       func(*line, *backlog.Edit, driver.Instant) error
-	err      error // valid once done is closed
+	err      error // the request's result; valid once done is closed
 	done     chan struct{}
 }
 
@@ -129,7 +129,7 @@ func (c *keyGroup) fill(batch []*request) []*request {
 	return batch
 }
 
-// withdraw takes r from the pending requests. It reports false if a batch has taken it.
+// withdraw removes r from the pending requests. It returns false if a batch has already taken r.
 func (c *keyGroup) withdraw(r *request) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,15 +11,16 @@ import (
 // stay until their TTL expires.
 const unknownBoot = "-"
 
-// A clock measures the time since the machine started, sleep included. Nobody can set it.
+// A clock measures the time since the machine booted, including time spent suspended. Unlike the wall
+// clock, it can't be set.
 type clock struct {
-	boot  string // differs between any two boots; unknownBoot if boots have no names
+	boot  string // a unique ID of this boot, or unknownBoot if the system provides none
 	since func() (time.Duration, error)
 	wall  func() time.Time
 }
 
-// at returns the present instant for a line whose last header is h. It reports whether h
-// was written in this boot.
+// at returns the current time for a record whose latest header is h. It also reports whether h was
+// written during the current boot.
 func (c clock) at(h header) (now driver.Instant, same bool, err error) {
 	since, err := c.since()
 	if err != nil {
@@ -30,7 +31,7 @@ func (c clock) at(h header) (now driver.Instant, same bool, err error) {
 		if c.boot == unknownBoot {
 			same = false
 		} else {
-			since = h.clock // never let the clock go back: claims then last longer, not shorter
+			since = h.clock // never let the clock go backwards; stopping it only makes claims last longer, which is safe
 		}
 	}
 	return driver.Instant{Clock: since, Wall: c.wall()}, same, nil

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// newClock names the boot by kern.bootsessionuuid, because kern.boottime changes when
-// somebody sets the wall clock. The wall clock minus kern.boottime is therefore a clock
-// that nobody can set.
+// newClock identifies the boot by kern.bootsessionuuid. kern.boottime can't serve as an ID, because it
+// moves whenever the wall clock is set. For the same reason, the wall clock minus kern.boottime is an
+// uptime that setting the clock does not affect.
 func newClock() (clock, error) {
 	boot, err := syscall.Sysctl("kern.bootsessionuuid")
 	if err != nil {
@@ -27,19 +27,19 @@ func sinceBoot() (time.Duration, error) {
 		if err != nil {
 			return 0, err
 		}
-		now := time.Now().Round(0) // without its monotonic reading
+		now := time.Now().Round(0) // Round(0) strips the monotonic reading
 		after, err := bootTime()
 		if err != nil {
 			return 0, err
 		}
-		if before.Equal(after) { // else somebody set the wall clock in between
+		if before.Equal(after) { // otherwise the wall clock was set between the two readings, so try again
 			return now.Sub(before), nil
 		}
 	}
 }
 
 func bootTime() (time.Time, error) {
-	raw, err := syscall.Sysctl("kern.boottime") // a timeval; Sysctl cuts a zero byte at its end
+	raw, err := syscall.Sysctl("kern.boottime") // a struct timeval; Sysctl strips a trailing zero byte, so it is padded below
 	if err != nil {
 		return time.Time{}, fmt.Errorf("kern.boottime: %w", err)
 	}

@@ -44,12 +44,12 @@ func bootTime() (time.Duration, error) {
 	return time.Duration(ts.Nano()), nil
 }
 
-// timeOffset returns the offset of this process's time namespace on the boot clock.
-// Without the offset, containers with different namespaces share the same clock.
+// timeOffset returns the offset that this process's time namespace adds to CLOCK_BOOTTIME. Subtracting
+// it gives containers in different time namespaces the same clock.
 func timeOffset() (time.Duration, error) {
 	text, err := os.ReadFile("/proc/self/timens_offsets")
 	if errors.Is(err, os.ErrNotExist) {
-		return 0, nil // a kernel without time namespaces
+		return 0, nil // the kernel has no time namespaces
 	}
 	if err != nil {
 		return 0, err

@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// newClock reads GetTickCount64, which counts sleep, and which nobody can set. Boots have
-// no name here: the boot time that Windows reports moves with the wall clock.
+// newClock uses GetTickCount64, which includes time spent suspended, and can't be set. There is no
+// boot ID on Windows, because the boot time that it reports moves when the wall clock is set.
 func newClock() (clock, error) {
 	tick := syscall.NewLazyDLL("kernel32.dll").NewProc("GetTickCount64")
 	if err := tick.Find(); err != nil {
 		return clock{}, err
 	}
 	return clock{boot: unknownBoot, wall: time.Now, since: func() (time.Duration, error) {
-		low, high, _ := tick.Call() // high is the upper half if a uintptr has 32 bits
+		low, high, _ := tick.Call() // on a 32-bit platform, high has the upper half of the result
 		ms := uint64(low)
 		if ^uintptr(0)>>32 == 0 {
 			ms |= uint64(high) << 32

@@ -16,8 +16,8 @@ import (
 	"github.com/pawlock/pawl/internal/flock"
 )
 
-// makeDir creates dir for its owner alone, unless it exists. It returns the absolute
-// name, because a later chdir must not lead to other locks.
+// makeDir creates dir with mode 0700, unless it exists, and checks that it is usable. It returns the
+// absolute path, so that a later chdir can't switch to a different set of locks.
 func makeDir(dir string) (string, error) {
 	if dir == "" {
 		return "", &driver.FieldError{Field: "dir", Why: "is empty: name the directory that stores the locks"}
@@ -26,24 +26,24 @@ func makeDir(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	var parents []string // of the directories that are missing
+	var parents []string // the parent of each missing directory; these must be synced afterwards
 	for d := dir; d != filepath.Dir(d); d = filepath.Dir(d) {
 		if _, err := os.Stat(d); err == nil {
 			break
 		}
 		parents = append(parents, filepath.Dir(d))
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil { // also if dir is a file
+	if err := os.MkdirAll(dir, 0o700); err != nil { // also fails if dir is a regular file
 		return "", err
 	}
 	for _, parent := range parents {
-		// A directory further up may let us write, and not read. Then we can't flush it.
+		// We may have permission to write to a directory further up, but not to read it. Such a
+		// directory can't be synced, so that error is ignored.
 		if err := flock.SyncDir(parent); err != nil && (parent == parents[0] || !errors.Is(err, fs.ErrPermission)) {
 			return "", err
 		}
 	}
-	// Read it now, to find out at once if it is a file, or a directory that we may not
-	// read.
+	// Read the directory now, to fail early if it is a regular file or is not readable.
 	d, err := os.Open(dir)
 	if err != nil {
 		return "", err
@@ -59,22 +59,23 @@ func makeDir(dir string) (string, error) {
 	return dir, nil
 }
 
-// create makes an empty record of key at path, unless there is one. Its counter begins
-// where the counters of removed records have ended. The file gets its name by a link when
-// it is complete, so nobody sees a half-written record.
+// create creates an empty record for key at path, unless one exists. The record's token counter starts
+// at the floor, which is at least the counter of every removed record. The file is written under a
+// temporary name and then linked, so no process sees a half-written record.
 func (b *backend) create(ctx context.Context, path, key string) error {
 	floor, err := b.lockFloor(ctx)
 	if err != nil {
 		return err
 	}
-	defer floor.close() // no removal may raise the floor above the new record before it has its name
+	defer floor.close() // keep the floor locked until the record is linked, or a sweep could raise the floor above the new record's counter
 	if sweepDue(floor, key) {
 		b.sweep(floor)
 	}
 	return b.place(path, key, floor.header.last)
 }
 
-// place puts a new record at path, with its counter at last.
+// place writes a new record for key at path, with last as its token counter. It does nothing if path
+// exists.
 func (b *backend) place(path, key string, last uint64) error {
 	text, err := encodeBody(key, newLine())
 	if err != nil {
@@ -92,7 +93,7 @@ func (b *backend) place(path, key string, last uint64) error {
 	defer os.Remove(f.Name())
 	_, err = f.Write(image)
 	if err == nil {
-		err = f.Sync() // before it gets its name, because an empty record would be a damaged one
+		err = f.Sync() // sync before linking: after a crash, an empty file under the record's name would count as damaged
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
@@ -100,11 +101,12 @@ func (b *backend) place(path, key string, last uint64) error {
 	if err := os.Link(f.Name(), path); !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return nil // another process was faster; the caller looks again, and finds that record
+	return nil // another process created the record first; the caller retries, and opens that one
 }
 
-// newFile makes a file in dir whose name begins with prefix. Everybody who may write to
-// dir may write to it. Nobody can guess the name, and put another file there before.
+// newFile creates a file in dir whose name begins with prefix. Every user who may write to dir may
+// write to the file. The rest of the name is random, so nobody can plant a file under that name in
+// advance.
 func newFile(dir, prefix string) (*os.File, error) {
 	f, err := flock.Open(filepath.Join(dir, prefix+strings.ToLower(rand.Text())), os.O_RDWR|os.O_CREATE|os.O_EXCL)
 	if err != nil {
@@ -118,8 +120,8 @@ func newFile(dir, prefix string) (*os.File, error) {
 	return f, nil
 }
 
-// openFile opens a file that exists. Anything but a regular file counts as damage,
-// because a symbolic link may lead to somebody else's files.
+// openFile opens an existing file. Anything but a regular file is a [*DamageError], because a symbolic
+// link could point to another user's files.
 func openFile(path string, flag int) (*os.File, error) {
 	f, err := flock.Open(path, flag)
 	var info fs.FileInfo
@@ -130,14 +132,15 @@ func openFile(path string, flag int) (*os.File, error) {
 		info, unseen = os.Lstat(path)
 	}
 	if unseen == nil && !info.Mode().IsRegular() {
-		f.Close() // it may be nil
+		f.Close() // f may be nil, which Close allows
 		return nil, &DamageError{Path: path, Why: "it is not a regular file"}
 	}
 	return f, err
 }
 
-// lockFloor returns the locked record of the directory itself. Its counter is at least as
-// high as that of every record that was ever removed.
+// lockFloor locks and reads the floor record, and creates it if necessary. The floor belongs to the
+// directory rather than to a key. Its token counter is at least as high as that of every record that
+// was ever removed.
 func (b *backend) lockFloor(ctx context.Context) (*recordFile, error) {
 	path := filepath.Join(b.dir, floorName)
 	for {

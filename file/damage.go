@@ -10,7 +10,7 @@ import (
 // A DamageError reports a corrupt record file. Its key can't be locked until you move the file away.
 // The error matches driver.ErrRefused with errors.Is, and [driver.Final] returns true for it.
 type DamageError struct {
-	Path string // of the record file
+	Path string // the path of the damaged file
 	Why  string
 }
 

@@ -6,22 +6,23 @@ import (
 	"strings"
 )
 
-// The beginning of a file's name says which kind of file it is. The rest of the name of a
-// record is its key. All names are lower case ASCII, so that no file system mixes up two
-// of them, and no name is a device on Windows.
+// A file name's prefix says which kind of file it is. The rest of a record's name encodes its key. All
+// names are lower-case ASCII, so that no file system treats two of them as equal. The prefixes also
+// keep them from being Windows device names.
 const (
-	plainPrefix = "lock-" // the key, escaped
-	hashPrefix  = "hash-" // SHA-256 of a key that is too long for a name
-	newPrefix   = "new-"  // a record that is being made
+	plainPrefix = "lock-" // a record; followed by the escaped key
+	hashPrefix  = "hash-" // a record whose key is too long for a file name; followed by the key's SHA-256
+	newPrefix   = "new-"  // a record that is still being created
 	alivePrefix = "alive-"
 	floorName   = "floor"
 )
 
-// maxName is the longest name on the strictest common file system, eCryptfs.
+// maxName is the maximum length of a file name. It fits eCryptfs, the most restrictive common file
+// system.
 const maxName = 140
 
-// recordName returns the name of the record file of key. Two keys share a name only if
-// their SHA-256 is the same. The record has the whole key.
+// recordName returns the name of key's record file. Two keys get the same name only if they have the
+// same SHA-256. The record itself always contains the full key.
 func recordName(key string) string {
 	if name := plainPrefix + escape(key); len(name) <= maxName {
 		return name
@@ -30,8 +31,8 @@ func recordName(key string) string {
 	return hashPrefix + hex.EncodeToString(sum[:])
 }
 
-// keyOf returns the key whose record file is called name, or "" if only the record has
-// it. It reports whether name belongs to a record.
+// keyOf returns the key that a record file's name encodes, or "" if the name is a hash. The result ok
+// is false if name is not the name of a record.
 func keyOf(name string) (key string, ok bool) {
 	if strings.HasPrefix(name, hashPrefix) {
 		return "", len(name) == len(hashPrefix)+2*sha256.Size
@@ -54,7 +55,7 @@ func escape(key string) string {
 			b.WriteString(hex.EncodeToString([]byte{c}))
 		}
 		if b.Len() > maxName {
-			break // recordName hashes it
+			break // too long already: recordName will hash the key instead
 		}
 	}
 	return b.String()
@@ -80,9 +81,8 @@ func unescape(s string) (string, bool) {
 	return b.String(), true
 }
 
-// literal reports whether c stands for itself in a name. Upper case letters don't,
-// because some file systems fold them. A dot does not, because Windows drops it at the
-// end.
+// literal reports whether c appears unescaped in a file name. Upper-case letters are escaped, because
+// some file systems ignore case. A dot is escaped, because Windows drops it from the end of a name.
 func literal(c byte) bool {
 	lower := 'a' <= c && c <= 'z'
 	digit := '0' <= c && c <= '9'

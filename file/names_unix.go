@@ -8,10 +8,10 @@ import (
 	"syscall"
 )
 
-// namesFrom returns one block of names of a directory, from a position on, and the
-// position of the next block. After the last name the position is 0 again. This takes as
-// long in a large directory as in a small one. Each file system has positions of its own,
-// and they stay valid, because NFS servers need that.
+// namesFrom reads one block of names from the directory dir, starting at the offset at. It also
+// returns the offset of the next block, which is 0 again after the last name. The cost does not depend
+// on the size of the directory. Offsets are specific to the file system, but stay valid after the
+// directory is reopened, because NFS servers rely on that.
 func namesFrom(dir string, at int64) (names []string, next int64) {
 	d, err := os.Open(dir)
 	if err != nil {

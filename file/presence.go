@@ -10,13 +10,13 @@ import (
 	"github.com/pawlock/pawl/internal/flock"
 )
 
-// A presence shows other processes that this one lives: it is a file that stays locked
-// while the process lives. The record of each waiting claim has the name of that file, so
-// the place of a killed process is free at once.
+// A presence shows other processes that this one is alive. It is a file that this process keeps
+// locked. Each waiter's entry in a record names that file, so a killed process loses its place in the
+// queue immediately.
 //
-// In doubt a process counts as alive: if the file is missing or not readable, or if a
-// child has inherited the lock. A backend that nobody refers to any more counts as dead.
-// Claims that hold don't end this way, because the holder's children may still work.
+// When in doubt, a process counts as alive: if the file is missing or unreadable, or if a child
+// process has inherited the lock. A backend that has been garbage collected counts as dead. Holders
+// are never removed this way, because a dead holder's child processes may still be working.
 type presence struct {
 	dir string
 
@@ -25,8 +25,8 @@ type presence struct {
 	left bool     // guarded by mu
 }
 
-// name returns the name of the file, and makes the file at the first call. If that fails,
-// it returns "", and only the TTL ends a place in the queue.
+// name returns the presence file's name, and creates the file on the first call. If that fails, it
+// returns "", and this process's waiters keep their places until they expire, even if it dies.
 func (p *presence) name() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -38,7 +38,7 @@ func (p *presence) name() string {
 		if err != nil {
 			return ""
 		}
-		if ok, err := flock.Try(f, true); !ok || err != nil { // before anybody knows the file
+		if ok, err := flock.Try(f, true); !ok || err != nil { // lock the file before any record names it
 			f.Close()
 			os.Remove(f.Name())
 			return ""
@@ -48,7 +48,8 @@ func (p *presence) name() string {
 	return filepath.Base(p.file.Name())
 }
 
-// leave removes the file before it unlocks it, so that this process does not look dead.
+// leave removes the presence file, and only then unlocks it. An unlocked file would make this process
+// look dead.
 func (p *presence) leave() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -65,7 +66,7 @@ func (p *presence) leave() error {
 	return err
 }
 
-// dropDead removes the claims at the head of l that wait, and whose process has died.
+// dropDead removes the waiters at the front of l's queue whose processes have died.
 func (b *backend) dropDead(l *line) {
 	for {
 		i := firstWaiting(l)
@@ -85,7 +86,7 @@ func firstWaiting(l *line) int {
 	return -1
 }
 
-// dead reports whether the process with that presence has died.
+// dead reports whether the process that owns the presence file called name has died.
 func (b *backend) dead(name string) bool {
 	if name == "" || name != filepath.Base(name) {
 		return false

@@ -12,21 +12,23 @@ import (
 	"github.com/pawlock/pawl/internal/flock"
 )
 
-// A record that has no claims, and that nobody has changed for the time idle, is removed.
-// A caller that makes a new record also looks at some hundred names for that, but only
-// if sweepDue says so. The next caller goes on from there. So even a full directory
-// delays no caller for long. Both times are on the clock of the file system. If that
-// clock is wrong, old records stay longer, or go earlier.
+// A sweep removes records that have no claims, and have not been modified for the duration idle. There
+// is no background sweeper: a caller that creates a record also examines one block of directory
+// entries, if sweepDue says so, and the next sweep continues from there. Even a huge directory
+// therefore delays no caller for long.
+//
+// Both durations are measured against the files' modification times. If the file system's clock is
+// wrong, unused records are merely removed later or earlier.
 const (
 	idle       = 24 * time.Hour
 	sweepEvery = time.Second
 	sweepKeys  = 8
 )
 
-// sweepDue reports whether the caller that makes the record of key must sweep. That is so once in
-// sweepEvery, and for one of sweepKeys keys. A sweep looks at 25 names or more, so sweeps are three
-// times as fast as any clients that make new keys. The hash chooses the keys, because a count would
-// miss the processes that make one key each.
+// sweepDue reports whether the caller that creates key's record must also sweep. That is the case once
+// per sweepEvery, and for one in sweepKeys keys. A sweep examines at least 25 names, so sweeping is
+// three times as fast as the creation of records, however fast that is. The keys are chosen by their
+// hash, because a counter would never trigger in processes that create only one key each.
 func sweepDue(floor *recordFile, key string) bool {
 	if sha256.Sum256([]byte(key))[0]%sweepKeys == 0 {
 		return true
@@ -35,16 +37,16 @@ func sweepDue(floor *recordFile, key string) bool {
 	return err == nil && time.Since(info.ModTime()).Abs() >= sweepEvery
 }
 
-// sweep removes unused records among the next names of the directory. The floor is
-// locked, so a new record can't begin to count below a record that is removed here. After
-// an error a file stays until the next round.
+// sweep removes the unused records in the next block of directory entries. The caller has locked the
+// floor, so no new record can start with a token counter below that of a record that is removed here.
+// After an error, a file stays until the next pass over the directory.
 func (b *backend) sweep(floor *recordFile) {
 	now := time.Now()
 	var done body
-	_ = json.Unmarshal(floor.body, &done) // if the power failed, it begins again
+	_ = json.Unmarshal(floor.body, &done) // if a power failure damaged the body, restart at the beginning of the directory
 	names, next := namesFrom(b.dir, done.Swept)
 	var (
-		old  []*recordFile // locked, so that nobody uses them before they are removed
+		old  []*recordFile // the records to remove; they stay locked, so that nobody uses them in the meantime
 		last = floor.header.last
 	)
 	for _, name := range names {
@@ -67,7 +69,8 @@ func (b *backend) sweep(floor *recordFile) {
 	if err != nil {
 		return
 	}
-	// Write the floor to disk before the first record is removed.
+	// Sync the raised floor to disk before removing any record, so that a crash can't lose their token
+	// counters.
 	h := header{last: last, boot: b.clock.boot, clock: floor.header.clock}
 	if floor.commit(h, text, len(old) > 0) != nil {
 		return
@@ -77,8 +80,8 @@ func (b *backend) sweep(floor *recordFile) {
 	}
 }
 
-// unused returns the locked record at path if only its counter matters. Otherwise, or if
-// somebody uses the record, it returns nil.
+// unused locks and returns the record at path, if it has nothing worth keeping but its token counter.
+// It returns nil otherwise, and also if the record is locked or can't be read.
 func (b *backend) unused(path, key string) (*recordFile, *line) {
 	f, err := openFile(path, os.O_RDWR)
 	if err != nil {

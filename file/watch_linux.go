@@ -8,19 +8,19 @@ import (
 	"syscall"
 )
 
-// A watcher reports changes to files, by inotify. It opens inotify for the first caller,
-// and closes it with the backend, because closing takes the kernel some 10 ms.
+// A watcher reports changes to files, using inotify. It opens one inotify instance on first use, and
+// keeps it until the backend is closed, because closing one takes the kernel about 10 ms.
 type watcher struct {
 	mu     sync.Mutex
 	file   *os.File // guarded by mu, like all fields below
 	fd     int
 	closed bool
-	done   chan struct{} // closed when the goroutine that reads file has ended
+	done   chan struct{} // closed when the goroutine that reads file has exited
 	subs   map[int32][]chan struct{}
 }
 
-// watch returns a channel that gets a value when the file at path may have changed since
-// the call. Call stop to end that. Without inotify the channel is nil.
+// watch returns a channel that receives a value whenever the file at path may have changed. Call stop
+// to stop watching. If inotify is unavailable, the channel is nil.
 func (w *watcher) watch(path string) (changed <-chan struct{}, stop func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -30,8 +30,7 @@ func (w *watcher) watch(path string) (changed <-chan struct{}, stop func()) {
 	if w.file == nil && !w.start() {
 		return unwatched(path)
 	}
-	// If a file is removed, its number of links changes, which is a change of its
-	// attributes.
+	// IN_ATTRIB also reports the file's removal, because that changes its link count.
 	id, err := syscall.InotifyAddWatch(w.fd, path, syscall.IN_MODIFY|syscall.IN_ATTRIB|syscall.IN_MOVE_SELF)
 	if err != nil {
 		return unwatched(path)
@@ -41,11 +40,11 @@ func (w *watcher) watch(path string) (changed <-chan struct{}, stop func()) {
 	return c, func() { w.stop(wd, c) }
 }
 
-// start opens inotify. It is called with mu held.
+// start opens the inotify instance, and reports whether it succeeded. The caller must hold mu.
 func (w *watcher) start() bool {
 	fd, err := syscall.InotifyInit1(syscall.IN_CLOEXEC | syscall.IN_NONBLOCK)
 	if err != nil {
-		return false // the user has used up all inotify instances
+		return false // typically, the user has reached the limit on inotify instances
 	}
 	w.fd, w.file = fd, os.NewFile(uintptr(fd), "inotify")
 	w.done, w.subs = make(chan struct{}), make(map[int32][]chan struct{})
@@ -59,8 +58,8 @@ func (w *watcher) stop(wd int32, c chan struct{}) {
 	w.subs[wd] = slices.DeleteFunc(w.subs[wd], func(other chan struct{}) bool { return other == c })
 	if len(w.subs[wd]) == 0 {
 		delete(w.subs, wd)
-		if !w.closed { // else the descriptor may belong to somebody else by now
-			_, _ = syscall.InotifyRmWatch(w.fd, uint32(wd)) // it fails if the file is gone already
+		if !w.closed { // after close, the descriptor number may have been reused for another file
+			_, _ = syscall.InotifyRmWatch(w.fd, uint32(wd)) // fails if the file has already been removed, which is harmless
 		}
 	}
 }
@@ -76,11 +75,11 @@ func (w *watcher) close() error {
 		return nil
 	}
 	err := f.Close()
-	<-w.done // after that nobody else uses it
+	<-w.done // wait for the reading goroutine to exit
 	return err
 }
 
-// read passes on the events of f until it is closed.
+// read forwards the inotify events from f to the subscribers, until f is closed.
 func (w *watcher) read(f *os.File, done chan struct{}) {
 	defer close(done)
 	buf := make([]byte, 64*(syscall.SizeofInotifyEvent+syscall.NAME_MAX+1))
@@ -109,7 +108,7 @@ func (w *watcher) notify(wd int32) {
 		for _, c := range subs {
 			select {
 			case c <- struct{}{}:
-			default: // it has yet to see the last one
+			default: // the subscriber already has a pending notification
 			}
 		}
 	}

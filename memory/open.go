@@ -7,7 +7,7 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Opener returns the opener of mem://. Each backend that it opens has a store of its own.
+// Opener returns the opener for mem:// URLs. Each backend that it opens has its own private store.
 func Opener() storeurl.Opener {
 	return storeurl.Opener{
 		Schemes: []storeurl.Scheme{

@@ -30,7 +30,7 @@ type entry struct {
 	until  time.Duration       // when the entry becomes stale, and may be removed
 }
 
-// An ending is how a claim ended.
+// An ending records whether a claim was released or lost.
 type ending struct {
 	lost   *driver.LostError // why the claim was lost, or nil if it was released
 	number uint64            // the number of the attempt that was granted
@@ -79,7 +79,8 @@ func (k *claimTable) add(id string, now time.Duration) *entry {
 	return e
 }
 
-// find returns the entry of id and how the claim ended, if it did.
+// find returns the entry for the claim ID, or nil. If the claim has ended, it also returns how, and
+// true.
 func (k *claimTable) find(id string) (*entry, ending, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -146,7 +147,8 @@ func (k *claimTable) held(e *entry) *attempt {
 	return e.hold
 }
 
-// end notes that a grant of the claim has ended, and how. Only the first call for a grant counts.
+// end records that a grant of the claim was released or lost. Only the first call for each grant has
+// an effect.
 func (k *claimTable) end(id string, how ending) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

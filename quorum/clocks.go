@@ -13,7 +13,7 @@ import (
 type medianClock struct {
 	ahead time.Duration // the higher middle value
 	lower time.Duration // the lower middle value
-	known int           // nodes whose clock is known
+	known int           // the number of nodes that have a clock estimate
 }
 
 func (b *Backend) clocks() medianClock {

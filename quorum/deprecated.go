@@ -8,7 +8,7 @@ import "time"
 type NodeStats struct {
 	Asked, Failed uint64
 	InARow        int   // consecutive failed requests
-	LastError     error // nil if there was none
+	LastError     error // nil if no request has failed
 	LastTook      time.Duration
 }
 
@@ -25,8 +25,8 @@ func (b *Backend) Stats() map[string]NodeStats {
 	return stats
 }
 
-// Config returns the hash of what all clients of the quorum have to agree on: the names of
-// the nodes and the longest TTL.
+// Config returns a hash of the settings on which all clients of the quorum must agree: the node names
+// and the maximum TTL.
 //
 // Deprecated: [Node].Probe gets the hash, and [New] compares it.
 func (b *Backend) Config() string { return b.config }

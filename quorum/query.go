@@ -95,7 +95,7 @@ func queryNodes[T any](ctx context.Context, b *Backend, op string, limit time.Du
 	return s, nil
 }
 
-// answers returns how many nodes answered.
+// answers returns the number of nodes that responded successfully.
 func (s *nodeResponses[T]) answers() int {
 	n := 0
 	for _, ok := range s.ok {
@@ -106,7 +106,7 @@ func (s *nodeResponses[T]) answers() int {
 	return n
 }
 
-// failures returns how many nodes could not answer.
+// failures returns the number of nodes whose request failed.
 func (s *nodeResponses[T]) failures() int {
 	n := 0
 	for _, err := range s.errs {
@@ -117,7 +117,7 @@ func (s *nodeResponses[T]) failures() int {
 	return n
 }
 
-// pending returns how many nodes have said nothing yet.
+// pending returns the number of nodes whose request has neither succeeded nor failed yet.
 func (s *nodeResponses[T]) pending() int { return len(s.ok) - s.answers() - s.failures() }
 
 // runUntracked runs f on a goroutine that Close does not wait for.

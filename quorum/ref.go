@@ -21,7 +21,7 @@ import (
 //   - "-" if the node does not have the lock, and won't get it.
 const refFormat = "1"
 
-// ref returns the Ref of h. mu is held.
+// ref encodes the attempt for use as driver.Grant.Ref. The caller must hold h.mu.
 func (h *attempt) ref() string {
 	b := h.quorum
 	var s strings.Builder
@@ -42,7 +42,7 @@ func (h *attempt) ref() string {
 	return s.String()
 }
 
-// attemptNumber returns the number of the attempt that ref names, if it names one.
+// attemptNumber parses the attempt's number from a grant's Ref. It returns false if ref has none.
 func attemptNumber(ref string) (uint64, bool) {
 	_, ref, _ = strings.Cut(ref, " ")
 	_, ref, _ = strings.Cut(ref, " ")

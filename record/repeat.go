@@ -19,8 +19,8 @@ import (
 
 // A history identifies the latest writes to a record.
 type history struct {
-	Serial uint64   `json:"serial,omitempty"` // rises by one with each write
-	Writes []string `json:"writes,omitempty"` // their IDs, oldest first
+	Serial uint64   `json:"serial,omitempty"` // increases by one with each write
+	Writes []string `json:"writes,omitempty"` // the IDs of the latest writes, oldest first
 }
 
 const (
@@ -33,7 +33,7 @@ const (
 	maxSerialGap = 1 << 24
 )
 
-// add returns h with one more write.
+// add returns a copy of h that ends with a new write, which has a random ID.
 func (h history) add() history {
 	if h.Serial == 0 {
 		h.Serial = rand.Uint64N(1 << 52)

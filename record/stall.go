@@ -14,7 +14,7 @@ type stall struct {
 	since          time.Time
 	last           uint64    // the last token
 	otherWriteSeen time.Time // snapshot.otherWriteSeen when the last swap failed
-	repeats        int       // swaps that failed although no other client had written
+	repeats        int       // the number of swaps that failed although no other client had written
 }
 
 // slowCommit is how long a stall can be explained by another client's write that is not committed

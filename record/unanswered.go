@@ -8,8 +8,8 @@ import (
 // An unanswered describes an Acquire write that got no response. The write may still arrive, or may
 // have arrived after its deadline.
 type unanswered struct {
-	write    string      // its ID
-	old      string      // the version that it replaces
+	write    string      // the write's ID
+	old      string      // the object version that the write replaces
 	before   stampedBody // the content of that version
 	deadline time.Time   // on our clock; zero if the write must not be undone once it is applied
 }

@@ -20,7 +20,7 @@ import (
 type receipt struct {
 	lock   string
 	slot   int
-	key    string // in the hash slot of the lock; "" for no receipt
+	key    string // the receipt's Redis key, in the same hash slot as the lock; "" if there is no receipt
 	number uint64 // the request's number, unique within this backend
 }
 

@@ -5,8 +5,8 @@ import "github.com/pawlock/pawl/internal/recent"
 // claimStates holds the state of every waiting claim, without a limit, and of the most recent other
 // claims. It is not safe for concurrent use.
 type claimStates struct {
-	waiting map[string]waiterState  // by ID
-	groups  map[string]*waiterGroup // by dir
+	waiting map[string]waiterState  // keyed by claim ID
+	groups  map[string]*waiterGroup // keyed by the path of the key's container node
 	others  recent.Map[string, claimState]
 }
 
@@ -59,14 +59,15 @@ func (s *claimStates) endWait(id string) {
 	}
 }
 
-// beginWait notes that the claim id is about to get a node. It waits until it holds, or the node is gone.
+// beginWait marks the claim with the given ID as waiting, just before its node is created. It stays
+// marked until it holds the key, or its node is gone.
 func (b *backend) beginWait(id, dir string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.states.beginWait(id, dir)
 }
 
-// endWait takes back beginWait for a claim that got no node.
+// endWait undoes beginWait for a claim whose node was not created.
 func (b *backend) endWait(id string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -130,7 +130,8 @@ type monitoredConn struct {
 	address string
 	rewatch rewatch
 
-	// The state of the packet that is being read, by one goroutine at a time.
+	// These fields track the packet that is being read. They need no lock, because only one goroutine
+	// reads at a time.
 	connected bool // the first packet, the connect response, has been read
 	head      []byte
 	rest      int // how many bytes of the packet remain after its header

@@ -9,12 +9,13 @@ import (
 )
 
 const (
-	fewContainers = 100              // so many are left to the server
-	containerAge  = 10 * time.Second // a younger one stays, because its key may be used again
+	fewContainers = 100              // the client leaves this many containers for the server to delete
+	containerAge  = 10 * time.Second // the client deletes no younger container, because its key may be used again
 )
 
-// containers are the nodes of keys that a client has made. By default the server deletes only
-// 10,000 empty containers a minute, and a client with a key for each order makes more.
+// containers lists the keys' container nodes that this client has created, so that it can delete them
+// itself. By default the server deletes only 10,000 empty containers a minute, and a client with
+// high-cardinality keys creates more than that.
 type containers struct {
 	mu   sync.Mutex
 	made []container // oldest first; guarded by mu
@@ -25,8 +26,9 @@ type container struct {
 	since time.Time
 }
 
-// madeDir notes a new container, and deletes up to two old ones. The server refuses that for a
-// key with a claim. It may delete any other container itself at any moment, so no token depends on one.
+// madeDir records a new container node, and deletes up to two old ones in the background. That is
+// safe: the server rejects the deletion if the container has a claim, and it may delete an empty
+// container itself at any moment, so no token depends on one.
 func (b *backend) madeDir(dir string) {
 	cs := &b.pool.containers
 	cs.add(dir)

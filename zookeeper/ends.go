@@ -275,7 +275,7 @@ func (b *backend) adopt(key, id string) bool {
 			continue
 		}
 		if exists, _, err := b.conn.Exists(e.path); err == nil && !exists {
-			b.forget(e.path) // it was released meanwhile
+			b.forget(e.path) // the claim was released after its node was read
 		}
 	}
 	return true

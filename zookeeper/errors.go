@@ -15,15 +15,17 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// The client has no values for these answers of a server, only texts.
+// The ZooKeeper client has no error values for these server error codes, so they are matched by their
+// text.
 const (
 	localSession  = "unknown error: -120"
 	loginRequired = "unknown error: -124"
 	overQuota     = "unknown error: -125"
 )
 
-// explain returns err for the caller. If the client could not send a request, or the
-// store refused it, the request had no effect. After a broken connection we can't know.
+// explain classifies a ZooKeeper error, and adds advice for the user. If the client could not send the
+// request, or the server rejected it, the result says that nothing was done. After a broken
+// connection, the outcome is unknown.
 func (b *backend) explain(err error) error {
 	switch {
 	case err == nil, errors.Is(err, driver.ErrRefused), driver.Final(err):
@@ -66,10 +68,10 @@ const hangUpAdvice = "It may lack a majority, or it may have lost its data. " +
 
 const giveUser = "give a user, as in zk://USER:PASSWORD@HOST"
 
-// certificateAdvice says what to do about a rejection.
+// certificateAdvice tells the user what to do about a rejected TLS certificate.
 func (b *backend) certificateAdvice(rejection error) string {
 	switch _, theirs := errors.AsType[*tls.CertificateVerificationError](rejection); {
-	case theirs, b.o.TLS == nil: // or Options.Dial speaks TLS
+	case theirs, b.o.TLS == nil: // we rejected the server's certificate, or a custom Options.Dial does the TLS handshake
 		return "check the certificates"
 	case len(b.o.TLS.Certificates) == 0 && b.o.TLS.GetClientCertificate == nil:
 		return "the servers require a client certificate: add ?cert=FILE&key=FILE to the URL, or set it in Options.TLS"
@@ -77,7 +79,7 @@ func (b *backend) certificateAdvice(rejection error) string {
 	return "the servers rejected the client certificate: set ?cert=FILE&key=FILE to one that is signed by a CA in their ssl.trustStore"
 }
 
-// denied is a refusal that another attempt won't change.
+// denied returns a permission error: nothing was done, and a retry won't help.
 func denied(why string, err error) error {
 	return fmt.Errorf("%w: %w: %s: %w", driver.ErrRefused, fs.ErrPermission, why, err)
 }
@@ -104,11 +106,11 @@ func (b *backend) hadNoEffect(err error) bool {
 // ours, since the last connect response from any server.
 type rejections struct {
 	mu  sync.Mutex
-	why map[string]error // by address; guarded by mu
+	why map[string]error // each server's certificate error, by address; guarded by mu
 }
 
-// note remembers err if it is about a certificate. With TLS 1.3 a server rejects ours only
-// after the handshake, so err may come from the first read.
+// note records err for the server at address, if it is a certificate error. With TLS 1.3 a server
+// rejects the client's certificate only after the handshake, so err may come from the first read.
 func (r *rejections) note(address string, err error) {
 	_, theirs := errors.AsType[*tls.CertificateVerificationError](err)
 	alert, ok := errors.AsType[*net.OpError](err)
@@ -131,8 +133,8 @@ func (r *rejections) forget() {
 	clear(r.why)
 }
 
-// byMost returns a rejection if most of the servers have one. One server with a bad
-// certificate is only a server that is down.
+// byMost returns one of the certificate errors if a majority of the servers has one, and otherwise
+// nil. A single server with a bad certificate is treated like a server that is down.
 func (r *rejections) byMost(servers int) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

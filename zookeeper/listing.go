@@ -58,7 +58,7 @@ func newListing(names []string, st *zk.Stat) *listing {
 	return s
 }
 
-// push puts n at the end. It is called with mu held, or by newListing.
+// push appends n to the listing. The caller must hold mu, unless it is newListing.
 func (s *listing) push(n numbered) {
 	s.names = append(s.names, n)
 	prefix := prefixOf(n.name)
@@ -69,8 +69,8 @@ func (s *listing) push(n numbered) {
 	}
 }
 
-// created returns how many children a node has ever had. Cversion is the creations plus the
-// deletions, and NumChildren the creations minus the deletions.
+// created returns how many children a node has ever had. Cversion counts creations plus deletions, and
+// NumChildren is creations minus deletions, so their sum is twice the creations.
 func created(st *zk.Stat) uint32 { return (uint32(st.Cversion) + uint32(st.NumChildren)) / 2 }
 
 // complete reports whether s includes every child that existed when the container node's Stat was st,
@@ -174,7 +174,8 @@ func (s *listing) drop(name string) {
 	delete(s.numbers, prefixOf(name))
 }
 
-// index returns where number is, or would be. It is called with mu held.
+// index returns the position of the sequence number in s.names, or the position at which it would be
+// inserted. The caller must hold mu.
 func (s *listing) index(number uint64) (int, bool) {
 	return slices.BinarySearchFunc(s.names, number, func(n numbered, number uint64) int { return cmp.Compare(n.number, number) })
 }
@@ -207,7 +208,7 @@ func numberOf(name string) (uint64, bool) {
 	return n, err == nil && n < lastNumber && strings.HasSuffix(name[:at], "-lock-")
 }
 
-// prefixOf returns the namePrefix of the claim that has the node called name.
+// prefixOf returns the part of a node's name that identifies its claim: see namePrefix.
 func prefixOf(name string) string {
 	return name[:min(len("_c_01234567-0123-0123-0123-"), len(name))]
 }

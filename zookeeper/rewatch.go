@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// A rewatch keeps back the first answers on a new connection until the client has set its
-// watches again. The client asks for the changes since its last zxid, and reads that without a
-// lock. An answer that came first would raise it, and a waiter could miss a release.
+// A rewatch holds back the first responses on a new connection until the ZooKeeper client has set its
+// watches again. The client requests the changes since its last zxid, and reads that zxid without a
+// lock. A response that arrived first would advance the zxid, and a waiter could then miss a release.
 type rewatch struct {
-	asked atomic.Bool // a request was sent whose answer has a zxid
+	asked atomic.Bool // a request was sent whose response carries a zxid
 	once  sync.Once
-	done  chan struct{} // nil if the client has no watches
+	done  chan struct{} // closed when responses may pass again; nil if the client has no watches
 }
 
 // sent notes a request that follows the connect request.
@@ -23,7 +23,7 @@ func (r *rewatch) sent(request []byte) {
 		return
 	}
 	switch binary.BigEndian.Uint32(request[8:]) {
-	case opAuth: // the client sends nothing else before it has the answer
+	case opAuth: // never hold back this response: the client sends nothing else until it arrives
 	case opSetWatches:
 		r.end()
 	default:
@@ -31,14 +31,14 @@ func (r *rewatch) sent(request []byte) {
 	}
 }
 
-// wait returns when the client may have an answer.
+// wait blocks until a response may be passed to the client.
 func (r *rewatch) wait() {
 	if !r.asked.Load() {
 		return
 	}
 	select {
 	case <-r.done:
-	case <-time.After(time.Second): // its last watch ended while it connected
+	case <-time.After(time.Second): // the client sets no watches if its last one ended while it was connecting
 		r.end()
 	}
 }

@@ -15,7 +15,8 @@ const (
 	// minSilenceLimit is how long any server may be unresponsive after its connect response.
 	minSilenceLimit = time.Second
 
-	// headStart is how much sooner than a silent connection a new one must have had an answer.
+	// headStart is how long a silent connection is kept after a new connection to the same server has
+	// got a response.
 	headStart = minSilenceLimit / 2
 
 	// silenceStep is the unit in which a monitoredConn counts silence. If this process was paused, the pause
@@ -31,7 +32,7 @@ func (b *backend) silenceLimit() time.Duration {
 	defer b.mu.Unlock()
 	shortest := b.o.SessionTimeout
 	for _, o := range b.own {
-		if b.servers > 1 || o.data.TTL > minSilenceLimit*3/2 { // a shorter one ends before any new connection
+		if b.servers > 1 || o.data.TTL > minSilenceLimit*3/2 { // with one server, ignore a shorter TTL: that claim would expire before a new connection could help
 			shortest = min(shortest, o.data.TTL)
 		}
 	}
@@ -55,8 +56,8 @@ func (l *sessionDialer) connectTimeout(short, full time.Duration) time.Duration 
 // An unanswered is a period in which a request is in flight, and the server sends nothing.
 type unanswered struct {
 	length    time.Duration
-	reached   time.Duration      // the length when a new connection had an answer, 0 before
-	stopProbe context.CancelFunc // not nil once such a connection is being tried
+	reached   time.Duration      // the value of length when a probe got a response on a new connection; 0 until then
+	stopProbe context.CancelFunc // cancels that probe; nil until a probe has started
 }
 
 func (u *unanswered) end() {
@@ -94,8 +95,9 @@ func (w *monitoredConn) silentTooLong() bool {
 	if w.dialer.servers > 1 {
 		return u.length >= limit
 	}
-	// With one address, a new connection helps only if the fault is in the old one, as when a balancer
-	// has forgotten it. If the server is paused, the requests are better left where they are.
+	// With a single address, reconnecting helps only if the old connection itself is broken, as when a
+	// load balancer has dropped its state. If the server is merely paused, it is better to leave the
+	// requests on the old connection. A probe on a new connection tells the two cases apart.
 	if u.stopProbe == nil && u.length >= limit-headStart {
 		var ctx context.Context
 		ctx, u.stopProbe = context.WithCancel(context.Background())
@@ -106,8 +108,9 @@ func (w *monitoredConn) silentTooLong() bool {
 	return newConnectionWorks || u.length >= max(w.dialer.session/6, minSilenceLimit)
 }
 
-// probe notes when the address of w answers on a new connection. A server answers a command of four
-// letters even if that is not in its whitelist.
+// probe opens new connections to w's address until the server responds, and records when it did. It
+// sends the four-letter command "ruok", to which a server responds even if the command is not in its
+// whitelist.
 func (w *monitoredConn) probe(ctx context.Context) {
 	server := zkprobe.Server(func(ctx context.Context) (net.Conn, error) { return w.dialer.open(ctx, "tcp", w.address, handshake) })
 	for {

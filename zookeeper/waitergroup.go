@@ -14,8 +14,8 @@ const minGroupSize = 8
 // A waiterGroup is the claims of one session that wait for the same key. They share a listing. A nil
 // group shares nothing.
 type waiterGroup struct {
-	dir     string // the node of the key
-	size    int    // guarded by backend.mu
+	dir     string // the path of the key's container node
+	size    int    // the number of waiters in the group; guarded by backend.mu
 	listing atomic.Pointer[listing]
 
 	// listingMu is read-locked from a Create until its name is in the listing, and write-locked while the

@@ -36,7 +36,7 @@ func New(client *pawl.Client) *Locker {
 	return &Locker{client.With(pawl.Options{Wait: askEvery})}
 }
 
-// UseIn makes tusd use l.
+// UseIn registers l as the locker of tusd's store composer.
 func (l *Locker) UseIn(composer *handler.StoreComposer) { composer.UseLocker(l) }
 
 // NewLock returns the lock for an upload, without acquiring it or contacting the store.
@@ -50,11 +50,11 @@ type lock struct {
 	lease  *pawl.Lease
 }
 
-// Lock waits for the lock, and asks its holder to release it. It calls requestUnlock when
-// another request asks for the lock, or when the lock is lost. In both cases tusd ends the
-// request, and keeps the data that it has received.
+// Lock acquires the upload's lock. If the lock is held, Lock asks the holder to release it, and waits.
+// Afterwards it calls requestUnlock if another request asks for the lock, or if the lock is lost. In
+// both cases tusd stops the request, and keeps the data that it has received.
 //
-// If ctx ends first, the error is [handler.ErrLockTimeout].
+// If ctx is done before the lock is acquired, the error is [handler.ErrLockTimeout].
 func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {
 	mutex := l.client.Mutex(l.key)
 	lease, err := mutex.TryAcquire(ctx)

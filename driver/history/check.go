@@ -122,7 +122,7 @@ func disjoint(holds []Hold, report reporter) {
 		case x.begin == y.begin:
 			return 0
 		case y.begin:
-			return -1 // an end comes before a beginning at the same instant
+			return -1 // if one hold ends at the instant when another begins, they don't overlap
 		default:
 			return 1
 		}
@@ -159,7 +159,7 @@ func disjoint(holds []Hold, report reporter) {
 	}
 }
 
-// share returns how much of the key c wants, in words.
+// share describes c's weight and capacity for an error message, such as "2 of 5".
 func share(c driver.Claim) string {
 	switch {
 	case c.Exclusive():

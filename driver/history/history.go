@@ -18,8 +18,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A History records what the clients of a store saw. Record from as many goroutines as
-// you like, then call Check. The zero value is an empty history.
+// A History records the holds and writes that a store's clients observed. Any number of goroutines may
+// record concurrently. Call Check afterwards. The zero value is an empty history.
 type History struct {
 	mu     sync.Mutex
 	holds  []Hold  // guarded by mu
@@ -28,8 +28,8 @@ type History struct {
 
 // A Hold is the period during which a client relied on one grant, as that client saw it.
 type Hold struct {
-	Claim    driver.Claim // with the grant
-	Sent     time.Time    // when the Acquire that was granted was sent
+	Claim    driver.Claim // the claim, with its Grant field set
+	Sent     time.Time    // when the successful Acquire request was sent
 	Answered time.Time    // when the response arrived, and the client began to rely on the grant
 	Until    time.Time    // when the client stopped relying on the grant: it sent the release, or the grant expired
 }

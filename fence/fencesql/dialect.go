@@ -77,13 +77,13 @@ ON CONFLICT (resource) DO UPDATE SET
 RETURNING encode(convert_to(lock_name, getdatabaseencoding()), 'hex'), exclusive, shared`,
 	},
 
-	// The upsert locks the row, and sees the last commit. At REPEATABLE READ a plain read
-	// might not see it, but FOR UPDATE does.
+	// The upsert locks the row, and sees the latest committed values. At REPEATABLE READ a plain SELECT
+	// might see an older snapshot, so the read uses FOR UPDATE.
 	//
-	// MySQL makes assignments from left to right, so the second one sees the result of
-	// the first. That does no harm, because only one of the two numbers is raised.
+	// MySQL evaluates assignments from left to right, so the second one sees the result of the first.
+	// That is harmless, because a call raises only one of the two numbers.
 	//
-	// Names are bytes, so no collation or padding makes two names equal.
+	// Names are stored as bytes, so that no collation or padding rule makes two names equal.
 	MySQL: {
 		table: `CREATE TABLE IF NOT EXISTS pawl_fence (
 	resource  varbinary(512) NOT NULL PRIMARY KEY, -- what is protected
@@ -98,9 +98,9 @@ ON DUPLICATE KEY UPDATE
 	shared = IF(lock_name = VALUES(lock_name) AND exclusive <= VALUES(shared), GREATEST(shared, VALUES(shared)), shared)`,
 		read: `SELECT lock_name, exclusive, shared FROM pawl_fence WHERE resource = UNHEX(?) FOR UPDATE`,
 
-		// A deadlock rolls back the whole transaction, and a DDL statement commits it.
-		// Statements after that run outside of the transaction, even if nobody looked at
-		// the error, and the commit does not report it.
+		// In MySQL, a deadlock rolls back the whole transaction, and a DDL statement commits it. If the
+		// caller misses that, its later statements run outside the transaction, and Commit reports no
+		// error. The savepoint detects this: it disappears with the transaction, so releasing it fails.
 		begun: `SAVEPOINT pawl_fence`,
 		ends:  `RELEASE SAVEPOINT pawl_fence`,
 	},

@@ -25,10 +25,10 @@ package ballot
 
 import "time"
 
-// Majority returns how many of n nodes are more than half.
+// Majority returns the smallest number of nodes that is more than half of n.
 func Majority(n int) int { return n/2 + 1 }
 
-// An Op is what a node is asked to do.
+// An Op is the operation that a request asks a node to perform.
 type Op uint8
 
 const (
@@ -45,11 +45,11 @@ func (o Op) String() string {
 	return [...]string{"acquire", "confirm", "renew", "find", "release", "rejoin"}[o]
 }
 
-// A Request is to be sent to a node.
+// A Request describes an operation that the caller must send to one node.
 type Request struct {
 	Node  int
 	Op    Op
-	Value uint64        // the token that the node granted; with the attempt's nonce it identifies the hold
+	Value uint64        // the token that the node granted; together with the attempt's nonce, it identifies the lock on that node
 	Floor uint64        // for Confirm, Renew and Rejoin: the minimum for the node's counter, at least the token
 	At    time.Duration // the earliest time to send the request
 	Round *Round        // the round that the request belongs to, or nil
@@ -57,19 +57,19 @@ type Request struct {
 	NotAfter time.Duration // the deadline of a Rejoin
 }
 
-// A Verdict is what a node has answered.
+// A Verdict classifies a node's response to a request.
 type Verdict uint8
 
 const (
 	Silent  Verdict = iota // no response yet
-	Yes                    // granted, confirmed, renewed, found, released
-	Held                   // to Acquire: another claim holds the key
+	Yes                    // the request succeeded: the claim was granted, confirmed, renewed, found or released
+	Held                   // only for Acquire: another claim holds the key
 	Gone                   // the node does not have the attempt's claim, and can get it only through a Rejoin
 	Refused                // the node was unable or unwilling, and the request had no effect
 	Unknown                // the outcome is unknown, and the request may still take effect later
 )
 
-// An Answer is a node's answer to a request.
+// An Answer is a node's response to a request.
 type Answer struct {
 	Verdict Verdict
 	Value   uint64 // the token that the node granted or found
@@ -78,24 +78,24 @@ type Answer struct {
 	Resent  bool   // an earlier copy of the acquire has no answer, and may still be granted
 }
 
-// A State is what is known of the attempt at a node.
+// A State says whether one node has the attempt's claim, as far as the client knows.
 type State uint8
 
 const (
-	Asked State = iota // an acquire is under way
+	Asked State = iota // an acquire request is in flight
 	Ours               // the node has granted the claim
 	Doubt              // the node may have granted the claim, or may still do so
 	Never              // the node does not have the claim, and never will without a Rejoin
 )
 
-// A Phase is how far an attempt has come.
+// A Phase is a stage in the life of an attempt.
 type Phase uint8
 
 const (
 	Voting     Phase = iota
-	Confirming       // a majority has granted different values
+	Confirming       // a majority has granted the claim, but with different tokens, so the nodes must confirm one
 	Elected
-	Ended // lost, failed or released: whatever is left at the nodes is being released
+	Ended // lost, failed or released: any claims that remain on the nodes are being released
 )
 
 // An Outcome is the result of an attempt.
@@ -103,12 +103,12 @@ type Outcome uint8
 
 const (
 	Open        Outcome = iota
-	Won                 // it holds a majority, and has a token
+	Won                 // a majority of the nodes has granted the claim, and it has a token
 	Contended           // a majority responded, but other claims hold the key on too many nodes
 	Outage              // too many nodes failed or did not respond
 	Unconfirmed         // a majority granted, but too few nodes confirmed the token
 	TooLate             // it won a majority, but too little of the TTL was left
-	Abandoned           // the caller did not want it any more
+	Abandoned           // the caller no longer wanted the lock
 	Lost                // it was Won, but was then force-released, or too few nodes could still vote for a renewal
 )
 

@@ -41,7 +41,7 @@ type lazy struct {
 	option rueidis.ClientOption
 
 	mu     sync.Mutex
-	client rueidis.Client // nil until it is connected; guarded by mu
+	client rueidis.Client // nil until a connection attempt has succeeded; guarded by mu
 	dial   *dial          // the connection attempt in progress, or nil; guarded by mu
 	closed bool           // guarded by mu
 }

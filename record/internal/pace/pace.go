@@ -47,7 +47,7 @@ func New() Policy { return new(policy) }
 type policy struct {
 	traffic      traffic
 	throttle     throttle
-	losing       time.Time // since then all swaps have failed; zero if the last one has not
+	losing       time.Time // when the current run of failed swaps began; zero if the last swap succeeded
 	lastLost     time.Time
 	nextAcquire  time.Time
 	sharesQueued bool // InOrder has been called
@@ -63,7 +63,7 @@ type Key struct {
 	Clock         time.Duration // of the store, since 1970
 	Quiet         time.Duration // since the last write
 	Trip          time.Duration // of the last load
-	Rival         time.Time     // when a load last found the write of another client
+	Rival         time.Time     // when a load last showed that another client had written the record
 }
 
 // A Hold has the times of one holder.

@@ -37,13 +37,13 @@ func (p *policy) Retry(now time.Time, f Failure) time.Duration {
 }
 
 const (
-	rivalTrips = 200 // for so many round trips another client is taken to be still there
+	rivalTrips = 200 // another client is assumed to still use the key for this many round trips after its write was seen
 	yieldTrips = 4
 )
 
-// makeWay lets the next acquire wait for a few round trips, if a swap has just left the key
-// free and other clients use it too. They need a load and a swap to join the queue, and we only
-// a swap. So a loop that locks and unlocks would always be faster.
+// makeWay delays this client's next acquire by a few round trips, if its swap has just freed the key
+// and other clients use the key too. Those need a load and a swap to join the queue, while this client
+// needs only a swap. Without the delay, a loop that locks and unlocks would always win.
 func (p *policy) makeWay(now time.Time, s Swap) {
 	if trip := now.Sub(s.Sent); s.Freed && now.Sub(s.Rival) < min(rivalTrips*trip, time.Second) {
 		p.nextAcquire = now.Add(min(yieldTrips*trip, maxPause))
@@ -53,7 +53,8 @@ func (p *policy) makeWay(now time.Time, s Swap) {
 // NextAcquire implements Policy.
 func (p *policy) NextAcquire() time.Time { return p.nextAcquire }
 
-// slowPart of its TTL is a round trip of which a holder can't afford two for one renewal.
+// A round trip counts as slow if it takes more than TTL/slowPart. A holder then can't afford two round
+// trips for one renewal.
 const slowPart = 12
 
 // ReadsAhead reports whether a holder whose swap took trip should read the store's clock before

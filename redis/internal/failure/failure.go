@@ -30,7 +30,7 @@ func Explain(what string, err error) error {
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return unsupported("TLS handshake failed: trust the server's CA with ?ca=FILE, or any server with ?insecure=true", err)
 	case errors.As(err, new(*tls.CertificateVerificationError)), errors.As(err, new(tls.RecordHeaderError)):
-		return fmt.Errorf("%w: TLS handshake failed: %w", driver.ErrUnsupported, err) // nothing was sent
+		return fmt.Errorf("%w: TLS handshake failed: %w", driver.ErrUnsupported, err) // the handshake failed, so no command was sent
 	case op != nil && op.Op == "remote error" && strings.Contains(op.Error(), "certificate"):
 		return unsupported(clientCertificate(op), err)
 	case errors.Is(err, driver.ErrRefused):
@@ -59,7 +59,8 @@ func Unexplained(err error) bool {
 	return !errors.Is(err, driver.ErrRefused) && !retry.Hopeless(err)
 }
 
-// clientCertificate explains the alert of a server that has refused the client's certificate.
+// clientCertificate returns advice for the TLS alert with which a server rejected the client's
+// certificate.
 func clientCertificate(alert *net.OpError) string {
 	if strings.Contains(alert.Error(), "certificate required") {
 		return "TLS handshake failed: the server's tls-auth-clients requires a trusted client certificate: add ?cert=FILE&key=FILE"
@@ -68,11 +69,11 @@ func clientCertificate(alert *net.OpError) string {
 		"and signed by a CA in the server's tls-ca-cert-file"
 }
 
-// answered explains an error that the server sent.
+// answered classifies an error reply from the server, and adds advice for the user.
 func answered(what string, err error) error {
 	says := func(text string) bool { return strings.Contains(err.Error(), text) }
 	switch {
-	case says("The user executing the script can't"), // up to Redis 7.0
+	case says("The user executing the script can't"), // the wording of Redis 7.0 and earlier
 		says("ACL failure in script"):
 		if Code(err) == "NOTIME" { // from rights.lua; Redis 7.0 does not name the denied command
 			err = Advise("the user may not run TIME, and locks need the server's clock: ACL SETUSER name +time", err)
@@ -163,7 +164,8 @@ func (e *advised) Unwrap() error { return e.err }
 // Advised tells the CLI not to shorten the error.
 func (*advised) Advised() {}
 
-// Refused marks err as the error of a request that has done nothing.
+// Refused wraps err in driver.ErrRefused, which says that the request had no effect. An error that
+// already has a final classification is returned unchanged.
 func Refused(err error) error {
 	if errors.Is(err, driver.ErrRefused) || driver.Final(err) {
 		return err
@@ -180,7 +182,8 @@ func AtFirst(err error) error {
 	return err
 }
 
-// Code returns the first word of an error that the server sent, "" for others.
+// Code returns the code of a Redis error reply, which is its first word. It returns "" for any other
+// error.
 func Code(err error) string {
 	if err == nil {
 		return ""
@@ -193,7 +196,7 @@ func Code(err error) string {
 		return ""
 	}
 	text := sent.Error()
-	if strings.Contains(text, "Error running script") { // Redis 6 wraps the error of a command
+	if strings.Contains(text, "Error running script") { // if a command fails inside a script, Redis 6 wraps its error in this text
 		for _, code := range []string{"-READONLY ", "-OOM ", "-MISCONF ", "-NOREPLICAS ", " WRONGTYPE "} {
 			if strings.Contains(text, code) {
 				return strings.Trim(code, "- ")

@@ -1,4 +1,4 @@
-// Package probe asks a Redis server whether it may be a node of a quorum.
+// Package probe checks whether a Redis server can be used as a quorum node.
 package probe
 
 import (
@@ -12,9 +12,8 @@ import (
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
-// ConfigLife is how long a server keeps the configuration of a quorum after the last
-// probe. Clients probe once a minute, so the configuration outlives all leases shorter
-// than a day.
+// ConfigLife is how long a server keeps the quorum's configuration after the last probe. Clients probe
+// once a minute, so the configuration outlives any lease that is shorter than a day.
 const ConfigLife = 24 * time.Hour
 
 // keepConfig stores the configuration ARGV[1] in KEYS[1] if that key is missing or has the same
@@ -51,7 +50,7 @@ func Ask(ctx context.Context, on redis.Evaluator, info func(context.Context) (st
 	return f, nil
 }
 
-// infoField returns a field of the answer to INFO.
+// infoField returns the named field of the INFO output, or "" if it is missing.
 func infoField(info, name string) string {
 	for line := range strings.Lines(info) {
 		if value, ok := strings.CutPrefix(line, name+":"); ok {
