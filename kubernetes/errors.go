@@ -15,7 +15,7 @@ import (
 	"github.com/pawlock/pawl/internal/storehttp"
 )
 
-// A status is the body of an answer that is no success.
+// A status is the body of a Kubernetes error response.
 type status struct {
 	Message, Reason string
 	Metadata        struct{ Continue string }
@@ -27,7 +27,8 @@ type status struct {
 
 type cause struct{ Reason string }
 
-// statusOf returns the zero status for an answer that is not from Kubernetes.
+// statusOf decodes the body of the error response a. It returns the zero status if the response is not
+// from Kubernetes.
 func statusOf(a *storehttp.Answer) status {
 	var s status
 	if json.Unmarshal(a.Body, &s) != nil {
@@ -36,19 +37,20 @@ func statusOf(a *storehttp.Answer) status {
 	return s
 }
 
-// notFound reports whether the API server misses an object of that kind. The 404 of a proxy must
-// not count, or each key would be free.
+// notFound reports whether the API server says that an object of the given kind does not exist. A 404
+// from a proxy must not count, or every key would look free.
 func notFound(a *storehttp.Answer, kind string) bool {
 	return a.Status == http.StatusNotFound && statusOf(a).Details.Kind == kind
 }
 
-// lostRace reports whether a write has found another version of the Lease, or none.
+// lostRace reports whether a write failed because the Lease has another version, or no longer exists.
 func lostRace(a *storehttp.Answer) bool {
 	conflicts := a.Status == http.StatusConflict && statusOf(a).Reason != ""
 	return conflicts || notFound(a, "leases")
 }
 
-// failure returns the error for an answer to verb.
+// failure converts an error response to an error with advice. verb is the request's Kubernetes verb,
+// such as "patch".
 func (c *api) failure(a *storehttp.Answer, verb string) error {
 	s := statusOf(a)
 	message := fmt.Sprintf("%.500s", strings.Join(strings.Fields(s.Message), " "))
@@ -89,7 +91,8 @@ func (c *api) blameNames(ctx context.Context, a *storehttp.Answer, verb, name st
 	return err
 }
 
-// An answerError is of the same kinds as its answer, and has a shorter text.
+// An answerError wraps an error response, so that it matches the same errors, but has a shorter
+// message.
 type answerError struct {
 	text   string
 	answer *storehttp.Answer
@@ -101,8 +104,8 @@ func (e answerError) Error() string { return e.text }
 // Unwrap returns the API server's response, which is itself an error.
 func (e answerError) Unwrap() error { return e.answer }
 
-// notKubernetes is the error for a success with another body than Kubernetes sends. It leaves the
-// outcome of a write unknown.
+// notKubernetes returns the error for a successful response whose body is not what Kubernetes sends.
+// It does not wrap driver.ErrRefused, so the outcome of a write counts as unknown.
 func notKubernetes(a *storehttp.Answer) error {
 	return errors.New(a.Error() + ", which is not a Kubernetes response: check the address of the API server")
 }

@@ -9,8 +9,9 @@ import (
 
 const hashedPrefix = "pawl-"
 
-// leaseName leaves a key as it is if a Lease can have that name, so that other programs find it.
-// A key that looks like a hashed name is hashed too, or it would share the Lease of another key.
+// leaseName returns the name of key's Lease. A key that is a valid Lease name is used unchanged, so
+// that other programs can find it. Any other key is hashed. So is a key that looks like a hashed name,
+// or it could share a Lease with another key.
 func leaseName(key string) string {
 	if kubename.IsLease(key) && !looksHashed(key) {
 		return key

@@ -14,10 +14,11 @@ import (
 
 const (
 	sweepEvery = time.Hour
-	sweepTime  = 5 * time.Minute // limits one sweep
-	sweepGrace = time.Second     // for which Close lets a sweep go on, so that short processes sweep too
+	sweepTime  = 5 * time.Minute // the timeout of one sweep
+	sweepGrace = time.Second     // how long Close waits for a running sweep, so that short-lived processes sweep too
 
-	// After so many new Leases, the next sweep comes sooner.
+	// Once manyLeases Leases have been created since the last sweep, the next one is due after
+	// sweepSooner instead of sweepEvery.
 	manyLeases  = 250
 	sweepSooner = time.Minute
 )
@@ -31,19 +32,20 @@ const (
 // label, so the server selects the few unused Leases, and a short process can afford to ask.
 type sweeper struct {
 	api     *api
-	created atomic.Int64 // Leases, since the last sweep began
+	created atomic.Int64 // the number of Leases created since the last sweep began
 	running atomic.Bool
 
 	mu     sync.Mutex
-	last   time.Time          // when the last sweep began, or else the backend; guarded by mu
-	done   chan struct{}      // of the last sweep, nil before the first; guarded by mu
-	cancel context.CancelFunc // of the last sweep; guarded by mu
+	last   time.Time          // when the last sweep began, or else when the backend was created; guarded by mu
+	done   chan struct{}      // closed when the last sweep has finished; nil before the first; guarded by mu
+	cancel context.CancelFunc // cancels the last sweep; guarded by mu
 	closed bool               // guarded by mu
 }
 
 func newSweeper(a *api) *sweeper { return &sweeper{api: a, last: time.Now()} }
 
-// wrote begins a sweep if one is due. The server's clock has shown date.
+// wrote is called after a write, and starts a sweep if one is due. date is the server's time, and
+// created says whether the write created a Lease.
 func (s *sweeper) wrote(date time.Time, created bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,8 +77,9 @@ func (s *sweeper) wrote(date time.Time, created bool) {
 	}()
 }
 
-// sweep deletes one Lease at a time, and beside it two for each that the backend has created
-// meanwhile. So it keeps pace with any number of goroutines, and an idle client sends no burst.
+// sweep deletes the Leases that are unused at date. It deletes them one at a time, plus two
+// concurrently for each Lease that the backend has created since the sweep began. It therefore keeps
+// up with any number of goroutines, while an idle client sends no burst of requests.
 func (s *sweeper) sweep(ctx context.Context, date time.Time) {
 	extra := 0
 	for p, err := range s.api.pages(ctx, fmt.Sprintf("%s,%s<%d", madeLabel, untilLabel, date.Unix())) {
@@ -93,9 +96,9 @@ func (s *sweeper) sweep(ctx context.Context, date time.Time) {
 	}
 }
 
-// remove deletes each Lease only if it is still as the list has shown it. So a Lease stays if
-// somebody has taken it meanwhile, or has made it anew, or if the list or the request is late.
-// It returns false after an error.
+// remove deletes the Leases concurrently, each on condition that it is unchanged since it was listed.
+// A Lease therefore stays if somebody has acquired or recreated it in the meantime, however stale the
+// list or late the request. remove returns false after an error.
 func (s *sweeper) remove(ctx context.Context, leases []lease) bool {
 	var (
 		all    sync.WaitGroup
@@ -118,8 +121,8 @@ func (s *sweeper) remove(ctx context.Context, leases []lease) bool {
 	return !failed.Load()
 }
 
-// unused reports whether l may go at date. It stays if another program holds it or owns it, and if
-// its record is damaged, so that somebody can look at it.
+// unused reports whether l may be deleted at date, the server's time. A Lease stays if another program
+// holds or owns it. It also stays if its record is damaged, so that somebody can investigate.
 func (l *lease) unused(date time.Time) bool {
 	m := &l.Metadata
 	until, err := strconv.ParseInt(m.Labels[untilLabel], 10, 64)
@@ -128,7 +131,8 @@ func (l *lease) unused(date time.Time) bool {
 	if hasForeignHolder || l.coordinated() {
 		return false
 	}
-	// The clients' clocks must agree that the holder has ended, or one wrong server could end it.
+	// The holder must also have expired an hour ago by the clients' clocks. Otherwise one server with a
+	// wrong clock could get a held Lease deleted.
 	if l.Spec.HolderIdentity != "" && time.Since(l.Spec.RenewTime) < time.Duration(l.Spec.LeaseDurationSeconds)*time.Second+time.Hour {
 		return false
 	}

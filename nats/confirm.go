@@ -39,7 +39,7 @@ func (s *store) Confirm(ctx context.Context, key, version string) (_ bool, err e
 	}
 	ctx, done := s.guard(ctx, records, confirmations)
 	defer done(&err)
-	sequence, _ := strconv.ParseUint(version, 10, 64) // 0 if there is no record
+	sequence, _ := strconv.ParseUint(version, 10, 64) // version is empty if there is no record, which gives 0
 	err = writeConfirmation(ctx, s.js, jetstream.WithExpectLastSequenceForSubject(sequence, anyRecords+name(key)))
 	s.failover.noteWrite(err)
 	switch {

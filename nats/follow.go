@@ -8,35 +8,38 @@ import (
 	"github.com/pawlock/pawl/record"
 )
 
-// After the answer to a write, a client must wake the next waiter, and check that the write was in
-// time. If the server is distant, each takes another round trip. So the client sends both a moment
-// behind the write, without waiting for the answer.
+// After a write is acknowledged, a client must wake the next waiter, and check that the write met its
+// deadline. With a distant server, each step would take another round trip. The client therefore sends
+// both requests shortly after the write, without waiting for its acknowledgement.
 //
-// They may overtake the write all the same. Then the waiter looks in vain, and the load shows the old
-// record. So the client repeats the call after the answer, and the check if it has not seen its write.
+// They may still overtake the write. The waiter then polls in vain, and the load returns the old
+// record. The client therefore wakes the waiter again after the acknowledgement, and repeats the check
+// if the load did not show its write.
 //
 // The bucket could republish each write instead, but then every waiter would get every record.
 const (
-	distant    = 2 * time.Millisecond // a round trip from which that pays
-	followPart = 8                    // of a round trip is that moment
+	distant    = 2 * time.Millisecond // sending the requests early pays off only if a round trip takes at least this long
+	followPart = 8                    // they are sent 1/followPart of a round trip after the write
 )
 
-// A distance is the shortest of the recent round trips to the server, in nanoseconds.
+// A distance tracks the shortest recent round trip to the server, in nanoseconds.
 type distance struct{ least atomic.Int64 }
 
-// pays notes a round trip, and reports whether requests shall follow a write. They shall not if
-// most of that trip was spent waiting for a processor, because they would only add to the work.
+// pays records a round-trip time, and reports whether the requests that follow a write should be sent
+// early. They should not if the round trip took at least twice the shortest one. Most of it was then
+// spent waiting for a CPU, and extra requests would only add load.
 func (d *distance) pays(trip time.Duration) bool {
 	least := time.Duration(d.least.Load())
-	if least += least / 64; least == 0 || trip < least { // it rises, in case the server has moved
+	if least += least / 64; least == 0 || trip < least { // let the minimum drift upwards, in case the server is now further away
 		least = trip
 	}
 	d.least.Store(int64(least))
 	return least >= distant && trip < 2*least
 }
 
-// follow calls the waiter of w a moment from now, and loads the record if w has a deadline. Call
-// answered when the write has ended. If wait is set, it returns the record, or else a zero one.
+// follow starts a short timer that wakes the waiter named in w and, if w has a deadline, loads the
+// record. Call answered once the write has returned. If wait is true and that load has started,
+// answered waits for it and returns its record. Otherwise it returns a zero record.
 func (s *store) follow(ctx context.Context, v *view, key string, w record.Write) (answered func(wait bool) record.Record) {
 	if !v.follows {
 		return func(bool) record.Record { return record.Record{} }

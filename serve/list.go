@@ -40,7 +40,7 @@ func (v view) failed() *answer {
 	return nil
 }
 
-// age returns how old the oldest part of v is, in milliseconds.
+// age returns the age of v's oldest snapshot, in milliseconds.
 func (v view) age() (age int64) {
 	for _, s := range v {
 		age = max(age, time.Since(s.at).Milliseconds())
@@ -48,7 +48,7 @@ func (v view) age() (age int64) {
 	return age
 }
 
-// A listing is the answer of /v1/locks.
+// A listing is the response body of /v1/locks.
 type listing struct {
 	Locks []claim `json:"locks"`
 	More  bool    `json:"more"`

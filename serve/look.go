@@ -73,7 +73,8 @@ func (h *Handler) store(w http.ResponseWriter, _ *http.Request, u user) {
 	}})
 }
 
-// holder returns the claim that holds key exclusively, nil if there is none.
+// holder returns the first holder of key, or nil if the key is free. It is meant for keys that are
+// held exclusively.
 func (h *Handler) holder(ctx context.Context, key string) (*driver.Holder, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()

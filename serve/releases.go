@@ -35,7 +35,7 @@ func (r *releases) do(c driver.Claim, release func(driver.Claim) error) (repeate
 	r.mu.Lock()
 	for other := r.running[key]; other != nil; other = r.running[key] {
 		r.mu.Unlock()
-		<-other // each release has a timeout
+		<-other // this wait is bounded, because every release has a timeout
 		r.mu.Lock()
 	}
 	if r.running == nil {

@@ -48,7 +48,7 @@ func (h *Handler) search(prefix string) (*snapshot, <-chan struct{}) {
 	return scans[prefix].look()
 }
 
-// complete reports whether s has found all locks with its prefix.
+// complete reports whether the latest snapshot of s lists all locks with its prefix.
 func (s *scan) complete() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"github.com/pawlock/pawl/internal/recent"
 )
 
-// seen remembers the last losses and forced releases that this server has heard of.
+// seen remembers the most recent losses and forced releases that this server has observed.
 type seen struct {
 	since  time.Time
 	mu     sync.Mutex

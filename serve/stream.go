@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// heartbeat is how often a stream sends a comment if nothing else happens. Proxies close
-// connections that are silent for longer, often after a minute.
+// heartbeat is the interval at which an idle event stream sends a comment line. Proxies close
+// connections that stay silent, often after a minute.
 const heartbeat = 15 * time.Second
 
 // event returns the server-sent event for v. The argument says whether v differs from the view that

@@ -9,11 +9,12 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A oneWriter is the backend of SQLite, where any transaction that writes keeps all locks
-// from changing. To those who ask for a lock, such a transaction is a holder, and no outage.
+// A oneWriter wraps the backend for SQLite, where any write transaction blocks changes to all locks.
+// An Acquire that is blocked by such a transaction reports that the key is held, and not that the
+// store has failed.
 //
-// Each request waits for the file by itself. If the store waited, one request would keep
-// the others of its key from answering in time.
+// Each request retries on its own while the file is locked. If the store did the waiting, one request
+// would keep the other requests for its key from returning by their deadlines.
 type oneWriter struct{ driver.Backend }
 
 // reportLockedKey is in the context of a request that wants to hear at once that the file is locked.
@@ -23,7 +24,7 @@ type reportLockedKey struct{}
 func (b oneWriter) Acquire(ctx context.Context, c driver.Claim) (g driver.Grant, err error) {
 	limit := timeLeft(ctx)
 	if !c.Downgrade {
-		limit = limit / 3 * 2 // the answer must come before the deadline
+		limit = limit / 3 * 2 // give up early, so that the caller gets the HeldError before its deadline
 	}
 	busy, err := untilUnlocked(ctx, limit, func(ctx context.Context) (err error) {
 		g, err = b.Backend.Acquire(ctx, c)
@@ -76,8 +77,8 @@ func (b oneWriter) Inspect(ctx context.Context, key string, limit int) (s driver
 	return s, err
 }
 
-// untilUnlocked repeats request while the file is locked, and reports whether it still was
-// after limit. Then nothing was written.
+// untilUnlocked retries request while the database file is locked. It returns busy if the file is
+// still locked after limit, or when ctx is done. In that case nothing was written.
 func untilUnlocked(ctx context.Context, limit time.Duration, request func(context.Context) error) (busy bool, err error) {
 	start, reportLocked := time.Now(), context.WithValue(ctx, reportLockedKey{}, true)
 	for try := 0; ; try++ {

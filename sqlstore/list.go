@@ -13,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/record"
 )
 
-// List implements record.Store. It leaves out released keys.
+// List implements record.Store. It omits released keys.
 func (s *store) List(ctx context.Context, prefix string) iter.Seq2[record.Record, error] {
 	if s.d != PostgreSQL {
 		return s.rows(ctx, prefix)
@@ -48,7 +48,8 @@ func (s *store) List(ctx context.Context, prefix string) iter.Seq2[record.Record
 	}
 }
 
-// rows reads the table in pages, each with a statement of its own.
+// rows yields the records whose keys begin with prefix. It reads the table in pages, with one
+// statement for each page.
 func (s *store) rows(ctx context.Context, prefix string) iter.Seq2[record.Record, error] {
 	return func(yield func(record.Record, error) bool) {
 		from := shorten(escaper.Replace(prefix))
@@ -83,13 +84,14 @@ func (s *store) rows(ctx context.Context, prefix string) iter.Seq2[record.Record
 
 const pageSize = 500
 
-// page returns the zero Record for a released key.
+// page reads one page of rows, and returns their records and row names. A released key has the zero
+// Record.
 func (s *store) page(ctx context.Context, conn *sql.Conn, query, from string) (page []record.Record, names []string, err error) {
-	if s.d == MySQL { // without autocommit the rows may be from an old snapshot
+	if s.d == MySQL { // check the session first: without autocommit, the rows could come from an old snapshot
 		if _, _, err := mysqlSession(ctx, conn); err != nil && !replica(err) {
 			return nil, nil, err
 		}
-		from = cmp.Or(from, "\x00") // for sql_mode=EMPTY_STRING_IS_NULL
+		from = cmp.Or(from, "\x00") // with sql_mode=EMPTY_STRING_IS_NULL, an empty string would match no row
 	}
 	rows, err := conn.QueryContext(ctx, query, s.d.text(from), pageSize)
 	if err != nil {

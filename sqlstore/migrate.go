@@ -24,7 +24,7 @@ func Migrate(ctx context.Context, db *sql.DB, d Dialect) error {
 			}
 			_, err := conn.ExecContext(ctx, create)
 			if err != nil && look() == nil && exists {
-				return nil // another process was faster
+				return nil // another process created the table first
 			}
 			return err
 		})

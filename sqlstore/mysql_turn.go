@@ -20,9 +20,10 @@ func restoreTurn(ctx context.Context, conn *sql.Conn, c change) error {
 	return createTurn(ctx, conn, c)
 }
 
-// sweepTurns removes a row that a client has left when it vanished in createMySQL, once its day
-// is over. No index leads to such rows. So each new key looks at its neighbours: rows can only
-// pile up where keys are created.
+// sweepTurns removes one expired row from pawl_turn that has no counterpart in pawl_lock. A client
+// leaves such a row if it disappears in the middle of createMySQL. No index can find these rows, so
+// the sweep examines the neighbours of near, a new key: they can only pile up where keys are being
+// created.
 func sweepTurns(ctx context.Context, conn *sql.Conn, near string) {
 	const over = `state > '{"day":' AND state < CONCAT('{"day":', FLOOR(@@timestamp / 86400))`
 	const side = `(SELECT name, ` + over + ` AS ended FROM pawl_turn WHERE name `

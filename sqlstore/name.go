@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// longest is how much of a key is in the name of its row. An index has no room for a whole
-// key, which may have 64 KiB.
+// longest is the maximum number of a key's bytes in its row's name. A whole key, which may have 64
+// KiB, does not fit into an index.
 const longest = 180
 
-// rowName returns the name of the row of key. The name of a long key ends in a hash.
+// rowName returns the name of key's row. A long key is truncated, and its hash is appended.
 func rowName(key string) string {
 	name := escaper.Replace(key)
 	if len(name) <= longest {
@@ -20,7 +20,7 @@ func rowName(key string) string {
 	return shorten(name) + "%#" + hex.EncodeToString(sum[:])
 }
 
-// shorten cuts name, but not within a character.
+// shorten truncates name to at most longest bytes, without splitting a UTF-8 character.
 func shorten(name string) string {
 	if len(name) <= longest {
 		return name
@@ -28,5 +28,5 @@ func shorten(name string) string {
 	return strings.ToValidUTF8(name[:longest], "")
 }
 
-// PostgreSQL has no NUL in any text.
+// escaper escapes NUL bytes, which PostgreSQL does not allow in text.
 var escaper = strings.NewReplacer("%", "%25", "\x00", "%00")

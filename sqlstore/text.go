@@ -6,8 +6,8 @@ import (
 	"github.com/pawlock/pawl/internal/sqltext"
 )
 
-// text returns s as a parameter for a name or a state, in a form that no character set of
-// the connection changes.
+// text converts a row's name or state to a statement parameter, in a form that the connection's
+// character set can't alter.
 func (d Dialect) text(s string) any {
 	switch d {
 	case PostgreSQL:
@@ -18,7 +18,7 @@ func (d Dialect) text(s string) any {
 	return s
 }
 
-// into returns what Scan needs to put a name or a state into p.
+// into returns the Scan destination that stores a row's name or state in p.
 func (d Dialect) into(p *[]byte) any {
 	if d == PostgreSQL {
 		return (*sqltext.Hex)(p)

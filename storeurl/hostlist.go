@@ -71,7 +71,8 @@ func (u *URL) wrongPath(path string, later []string) error {
 	return clean(path)
 }
 
-// isName reports whether the value of a parameter is free text that messages may show.
+// isName reports whether the named parameter takes free text that is not secret, so that messages may
+// show its value.
 func (u *URL) isName(parameter string) bool {
 	p, _ := u.opener.parameter(parameter)
 	return p.Name != "" && p.Read == nil && !p.Secret

@@ -69,10 +69,10 @@ type Opener struct {
 	// Promises returns the guarantees that can be derived from the URL alone. The backend's Traits
 	// method reports the others.
 	Promises func(u *URL) Promises
-	// Open returns a backend whose Close also closes its connections.
+	// Open returns a backend for u. Closing that backend also closes its connections.
 	Open func(u *URL) (driver.Backend, error)
-	// Connect returns a client of the store's own library, such as a *sql.DB for
-	// sqlstore.Migrate. The caller closes it.
+	// Connect returns a client from the store's own library, such as a *sql.DB to pass to
+	// sqlstore.Migrate. The caller must close it.
 	Connect func(u *URL) (any, error)
 }
 

@@ -20,7 +20,7 @@ type URL struct {
 	User, Password string
 	HasPassword    bool // a password was given, even if it is empty
 	TLS            TLS
-	Query          [][2]string // names and values of the other parameters
+	Query          [][2]string // the name and value of each parameter that has no field of its own
 	Nodes          []*URL      // the independent servers of a quorum, each with its own password
 
 	// Refresh, if set, returns the password for a new connection. For a quorum, set it on each of the Nodes.
@@ -54,7 +54,7 @@ func (u *URL) Kind() Scheme {
 	return s
 }
 
-// Secure reports whether the scheme asks for TLS.
+// Secure reports whether the URL's scheme is the TLS variant, such as rediss.
 func (u *URL) Secure() bool { return u.Scheme == u.Kind().TLSName }
 
 // Promises returns the store's guarantees that can be derived from the URL alone.
@@ -97,7 +97,7 @@ func (u *URL) AddPasswords(lookup func(variable string) (string, bool)) {
 	}
 }
 
-// Get returns the value of a parameter, or "".
+// Get returns the value of the named query parameter, or "" if it is not set.
 func (u *URL) Get(name string) string {
 	for _, q := range u.Query {
 		if q[0] == name {

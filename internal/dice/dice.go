@@ -1,6 +1,6 @@
-// Package dice throws for the pauses by which those who compete get out of each
-// other's way. A simulation that has to be repeated brings dice of its own: they
-// travel in the context, so that neither options nor variables are needed.
+// Package dice provides the random numbers for the pauses with which competing clients avoid each
+// other. A simulation that must be repeatable supplies its own source. That source is passed in the
+// context, so that neither options nor global variables are needed.
 package dice
 
 import (
@@ -10,8 +10,8 @@ import (
 
 type key struct{}
 
-// With returns a context under which throw decides, any number at a time. It is
-// called concurrently.
+// With returns a context in which [N] gets its random numbers from throw. throw may return any number,
+// and is called concurrently.
 func With(ctx context.Context, throw func() uint64) context.Context {
 	return context.WithValue(ctx, key{}, throw)
 }

@@ -1,4 +1,4 @@
-// Package flock locks files among processes, and brings them to disk.
+// Package flock locks files between processes, and syncs them to disk.
 package flock
 
 import (
@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// Mode returns the mode of the files in a directory of mode dir. Everybody who may write
-// to the directory may read and write the files, and nobody else may do either. A user
-// who can only read a file can also lock it, and so block everybody.
+// Mode returns the mode for files in a directory whose mode is dir. Users who may write to the
+// directory may read and write the files. Other users may not even read them, because a user who can
+// read a file can also lock it, and so block everybody.
 func Mode(dir fs.FileMode) fs.FileMode {
 	switch {
 	case dir&0o002 != 0:
@@ -22,9 +22,9 @@ func Mode(dir fs.FileMode) fs.FileMode {
 	return 0o600
 }
 
-// Lock waits for the lock of f, shared or exclusive, until ctx ends. It asks
-// again and again rather than block in the kernel: a process that was stopped
-// with the lock in its hands must not take threads of ours with it.
+// Lock waits until it has a shared or exclusive lock on f, or ctx is done. It polls instead of
+// blocking in the kernel. Otherwise a process that is stopped while it holds the lock would tie up
+// this process's threads.
 func Lock(ctx context.Context, f *os.File, exclusive bool) error {
 	for pause := 20 * time.Microsecond; ; pause = min(2*pause, 2*time.Millisecond) {
 		ok, err := Try(f, exclusive)

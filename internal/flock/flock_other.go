@@ -8,8 +8,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Try returns ErrUnsupported: this system has no lock that belongs to an open
-// file.
+// Try returns ErrUnsupported: this system has no locks that belong to an open file.
 func Try(*os.File, bool) (bool, error) { return false, driver.ErrUnsupported }
 
 // Unlock does nothing.

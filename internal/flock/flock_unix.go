@@ -7,8 +7,9 @@ import (
 	"syscall"
 )
 
-// Try takes the lock of f if it is free. The lock belongs to the open file,
-// not to the process: two goroutines exclude each other, too.
+// Try locks f if it can do so without waiting, and reports whether it did. The lock belongs to the
+// open file and not to the process, so two goroutines that open the file separately exclude each other
+// too.
 func Try(f *os.File, exclusive bool) (bool, error) {
 	how := syscall.LOCK_SH
 	if exclusive {
@@ -27,8 +28,8 @@ func Try(f *os.File, exclusive bool) (bool, error) {
 	}
 }
 
-// Unlock gives back the lock of f.
-func Unlock(f *os.File) { _ = syscall.Flock(int(f.Fd()), syscall.LOCK_UN) } // closing it will do
+// Unlock releases the lock on f.
+func Unlock(f *os.File) { _ = syscall.Flock(int(f.Fd()), syscall.LOCK_UN) } // if this fails, closing f releases the lock
 
 // Open opens the file at path. It follows no symbolic link, since another user may
 // have put it there, and does not wait at a pipe. A new file is for its owner alone.
@@ -36,15 +37,15 @@ func Open(path string, flag int) (*os.File, error) {
 	return os.OpenFile(path, flag|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
 }
 
-// Share gives f, a new file in dir, to those who may write to dir: see [Mode]. A
-// group that the caller is not in, and can't give the file to, is left out.
+// Share makes f, a new file in dir, accessible to the users who may write to dir: see [Mode]. If the
+// caller can't give f to the directory's group, because it is not a member, that group gets no access.
 func Share(f *os.File, dir string) error {
 	parent, err := os.Stat(dir)
 	if err != nil {
 		return err
 	}
 	owner := parent.Sys().(*syscall.Stat_t)
-	if os.Geteuid() == 0 { // else a run as root would lock the user out whose directory it is
+	if os.Geteuid() == 0 { // give f to the directory's owner, who would otherwise be locked out after a run as root
 		_ = f.Chown(int(owner.Uid), -1)
 	}
 	mode := Mode(parent.Mode())
@@ -54,7 +55,7 @@ func Share(f *os.File, dir string) error {
 	return f.Chmod(mode)
 }
 
-// SyncDir brings to disk what was created, renamed and removed in dir.
+// SyncDir syncs the entries of dir to disk, so that creations, renames and removals survive a crash.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

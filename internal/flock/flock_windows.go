@@ -14,14 +14,15 @@ const (
 	errorLockViolation  = syscall.Errno(33)
 )
 
-// byteFarOut is the byte that is locked: on Windows nobody else could read a
-// locked byte that holds data.
+// byteFarOut returns the offset of the byte to lock, which is far beyond the end of the file. Windows
+// locks are mandatory, so locking a byte that has data would keep other processes from reading it.
 func byteFarOut() *syscall.Overlapped { return &syscall.Overlapped{OffsetHigh: 0x40000000} }
 
 func kernel32(name string) *syscall.LazyProc { return syscall.NewLazyDLL("kernel32.dll").NewProc(name) }
 
-// Try takes the lock of f if it is free. The lock belongs to the open file,
-// not to the process: two goroutines exclude each other, too.
+// Try locks f if it can do so without waiting, and reports whether it did. The lock belongs to the
+// open file and not to the process, so two goroutines that open the file separately exclude each other
+// too.
 func Try(f *os.File, exclusive bool) (bool, error) {
 	flags := uintptr(lockFailImmediately)
 	if exclusive {
@@ -37,9 +38,9 @@ func Try(f *os.File, exclusive bool) (bool, error) {
 	return false, err
 }
 
-// Unlock gives back the lock of f.
+// Unlock releases the lock on f.
 func Unlock(f *os.File) {
-	_, _, _ = kernel32("UnlockFileEx").Call(f.Fd(), 0, 1, 0, uintptr(unsafe.Pointer(byteFarOut()))) // closing it will do
+	_, _, _ = kernel32("UnlockFileEx").Call(f.Fd(), 0, 1, 0, uintptr(unsafe.Pointer(byteFarOut()))) // if this fails, closing f releases the lock
 }
 
 // Open opens the file at path. As on Unix, the file can be removed while it is open.
@@ -58,12 +59,11 @@ func Open(path string, flag int) (*os.File, error) {
 	return f, err
 }
 
-// Share does nothing: a new file has the rights that its directory hands down.
+// Share does nothing: a new file inherits its permissions from its directory.
 func Share(*os.File, string) error { return nil }
 
-// SyncDir does nothing: NTFS keeps its names in a journal, and a directory
-// can't be flushed.
+// SyncDir does nothing: NTFS journals changes to directory entries, and a directory can't be flushed.
 func SyncDir(string) error { return nil }
 
-// SyncData brings f to disk.
+// SyncData flushes f to disk.
 func SyncData(f *os.File) error { return f.Sync() }

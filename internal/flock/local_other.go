@@ -2,5 +2,5 @@
 
 package flock
 
-// Local reports that all is local: this system does not tell.
+// Local treats every directory as local, because it can't find out on this system.
 func Local(string) (name string, local bool) { return "", true }

@@ -5,8 +5,8 @@ import (
 	"syscall"
 )
 
-// SyncData brings the data of f to disk, and of its metadata only the size: a
-// write in place then costs no commit of the file system's journal.
+// SyncData flushes f's data and size to disk, but no other metadata. Overwriting a part of the file
+// then needs no commit of the file system's journal.
 func SyncData(f *os.File) error {
 	for {
 		err := syscall.Fdatasync(int(f.Fd()))

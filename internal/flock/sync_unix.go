@@ -4,5 +4,5 @@ package flock
 
 import "os"
 
-// SyncData brings f to disk.
+// SyncData flushes f to disk.
 func SyncData(f *os.File) error { return f.Sync() }

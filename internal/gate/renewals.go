@@ -7,21 +7,20 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Renewals lets the renewals and downgrades of one claim pass one at a time. On a slow store
-// they overlap. If each is a conditional write, they would make each other fail. The zero value
-// is ready for use.
+// Renewals serializes the renewals and downgrades of each claim. On a slow store they would overlap,
+// and if each is a conditional write, they would make each other fail. The zero value is ready to use.
 type Renewals struct{ gate Gate }
 
-// A renewal has succeeded.
+// A renewal records a successful renewal or downgrade.
 type renewal struct {
 	claim driver.Claim
 	grant driver.Grant
 	sent  time.Time
 }
 
-// Do calls send in its turn, with the newest Ref of c. It sends nothing if a renewal like that of
-// c was sent after this call began, and has succeeded. The TTL of the grant counts from the
-// beginning of the call, so it includes the time of waiting.
+// Do waits for the claim's earlier calls, and then calls send with the newest Ref of c. It skips send
+// if an equivalent renewal was sent after this call began, and has succeeded. The returned grant's TTL
+// counts from the start of this call, so it includes the time spent waiting.
 func (r *Renewals) Do(ctx context.Context, c driver.Claim, send func(context.Context, driver.Claim) (driver.Grant, error)) (driver.Grant, error) {
 	began := time.Now()
 	l, leave := r.gate.enter(ctx, c.ID, 1)
@@ -38,7 +37,7 @@ func (r *Renewals) Do(ctx context.Context, c driver.Claim, send func(context.Con
 		sent := time.Now()
 		g, err := send(ctx, c)
 		if err != nil {
-			*last = renewal{} // the claim may have changed
+			*last = renewal{} // the failed request may have changed the claim, so the last result can't be reused
 			return g, err
 		}
 		*last = renewal{c, g, sent}

@@ -6,11 +6,12 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// The tail of an ID is the number after its last dot. For a claim over HTTP, a mark at its
-// start tells every reader what kind of claim it is. No other tail begins with 0.
+// The tail of a claim ID is the number after its last dot. For a claim that was acquired over HTTP,
+// the tail may begin with one of these marks, which tells any client what kind of claim it is. No
+// other tail begins with 0.
 const (
-	TerraformMark = "01" // then the digests of the user and of the request
-	FleetMark     = "02" // then the digest of the user
+	TerraformMark = "01" // followed by digests of the user and of the request
+	FleetMark     = "02" // followed by a digest of the user
 	OnceMark      = "03"
 	ShareMark     = "04"
 )

@@ -8,16 +8,16 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// shownTail is how many digits of the tail of an ID anybody may see.
+// shownTail is the number of digits of an ID's tail that may be shown publicly.
 const shownTail = 22
 
-// Veil returns a name for the claim id from which nobody can make a handle, neither of this
-// claim nor of another one of the same client. It has the form of an ID, with the same label
-// and the same first eight digits, by which people know a claim.
+// Veil returns a public name for the claim with the given ID. Nobody can build a handle from it, for
+// this claim or for any other of the same client. It has the form of an ID, and keeps the label and
+// the first eight digits, by which people recognize a claim.
 //
-// A text that is no ID is the whole value that another program has written. In the best case
-// that is the secret with which it releases its lock, and in the worst it is no lock but
-// somebody's session.
+// If id is not a pawl ID, it is the whole value that another program has stored, and only its hash is
+// shown. That value may be the secret with which the program releases its lock, or even no lock at
+// all, but somebody's session data.
 func Veil(id string) string {
 	p, ok := driver.ParseID(id)
 	if !ok {

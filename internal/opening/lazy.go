@@ -12,13 +12,14 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// Lazy returns a backend that calls connect with each request, until that succeeds.
+// Lazy returns a backend that connects on first use. Each request calls connect, until one call
+// succeeds.
 func Lazy(traits driver.Traits, connect func() (driver.Backend, error)) driver.Backend {
 	return &lazy{traits: traits, connect: connect, turn: make(chan struct{}, 1)}
 }
 
-// A lazy backend connects with its first request. It is for client libraries that connect
-// when they are made, and fail if the servers are down.
+// A lazy backend connects on its first request. It is for client libraries whose constructors connect,
+// and fail if the servers are down.
 type lazy struct {
 	traits  driver.Traits
 	connect func() (driver.Backend, error)
@@ -32,8 +33,9 @@ type lazy struct {
 	closed bool // guarded by mu
 }
 
-// get connects once more after a timeout, if the request has time left. The server or this machine
-// may only have stood still for a moment, and a caller that does not wait has no other attempt.
+// get returns the connected backend, and connects first if necessary. If connecting times out while
+// ctx has time left, it tries once more. The server or this machine may only have been paused for a
+// moment, and a caller that does not wait for the lock makes no second attempt.
 func (l *lazy) get(ctx context.Context) (driver.Backend, error) {
 	if b := l.backend.Load(); b != nil {
 		return *b, nil

@@ -1,4 +1,4 @@
-// Package opening has what the openers of several stores share.
+// Package opening has the helpers that several stores' URL openers share.
 package opening
 
 import (
@@ -12,10 +12,10 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// DialTimeout bounds one attempt to connect. The core tries again.
+// DialTimeout is the timeout of one connection attempt. Package pawl retries after it.
 const DialTimeout = 2 * time.Second
 
-// TLSConfig returns nil if the scheme of u has no TLS.
+// TLSConfig returns u's TLS configuration, or nil if its scheme does not use TLS.
 func TLSConfig(u *storeurl.URL) (*tls.Config, error) {
 	if !u.Secure() {
 		return nil, nil
@@ -23,7 +23,7 @@ func TLSConfig(u *storeurl.URL) (*tls.Config, error) {
 	return u.TLS.Config()
 }
 
-// Connect makes the Connect of an opener.
+// Connect adapts a typed dial function for use as an opener's Connect field.
 func Connect[T any](dial func(*storeurl.URL) (T, error)) func(*storeurl.URL) (any, error) {
 	return func(u *storeurl.URL) (any, error) {
 		client, err := dial(u)
@@ -34,7 +34,7 @@ func Connect[T any](dial func(*storeurl.URL) (T, error)) func(*storeurl.URL) (an
 	}
 }
 
-// Client returns the client that o connects for u. The caller closes it.
+// Client calls o.Connect for u, and returns the client as a T. The caller must close it.
 func Client[T any](o storeurl.Opener, u *storeurl.URL) (client T, err error) {
 	c, err := o.Connect(u)
 	if err != nil {
@@ -43,10 +43,10 @@ func Client[T any](o storeurl.Opener, u *storeurl.URL) (client T, err error) {
 	return c.(T), nil
 }
 
-// Own returns b with a Close that also closes owned.
+// Own wraps b, so that its Close also closes everything in owned.
 func Own(b driver.Backend, owned ...io.Closer) driver.Backend { return &owner{b, owned} }
 
-// An owner also closes the clients that were made for its backend.
+// An owner is a backend whose Close also closes the clients that were created for it.
 type owner struct {
 	driver.Backend
 	owned []io.Closer
@@ -57,7 +57,8 @@ func (o owner) Close() error {
 	return errors.Join(o.Backend.Close(), CloseAll(o.owned))
 }
 
-// CloseAll closes a backend before its client, which comes before it.
+// CloseAll closes everything in list, in reverse order. List a client before its backend, so that the
+// backend is closed first.
 func CloseAll(list []io.Closer) error {
 	var errs []error
 	for _, c := range slices.Backward(list) {

@@ -7,7 +7,8 @@ import (
 	"github.com/pawlock/pawl/internal/percent"
 )
 
-// Keywords reads name=value name='a value', as libpq does. It returns nil for any other text.
+// Keywords parses a libpq connection string, such as name=value name='a value'. It returns nil for any
+// other text.
 func Keywords(text string) (pairs [][2]string) {
 	pair := regexp.MustCompile(`(?s)^([\w.]+)\s*=\s*(?:'((?:[^'\\]|\\.)*)'|((?:[^\s'\\]|\\.)(?:[^\s\\]|\\.)*)|$)(?:\s+|$)`)
 	escaped := regexp.MustCompile(`(?s)\\(.)`)
@@ -22,7 +23,8 @@ func Keywords(text string) (pairs [][2]string) {
 	return pairs
 }
 
-// PDO reads driver:name=value;name=value, as PHP does. It returns nil for any other text.
+// PDO parses a PHP PDO connection string, such as driver:name=value;name=value. It returns nil for any
+// other text.
 func PDO(driver, text string) (pairs [][2]string) {
 	text, ok := strings.CutPrefix(text, driver+":")
 	if !ok || strings.HasPrefix(text, "//") {
@@ -38,15 +40,15 @@ func PDO(driver, text string) (pairs [][2]string) {
 	return pairs
 }
 
-// PairsURL writes the pairs of a database as a URL. It reports false if they name no host,
-// because each client has another default for that.
+// PairsURL converts the name-value pairs of a database connection string to a URL. It returns false if
+// they are malformed, or if they name no host, because clients differ in their default host.
 func PairsURL(scheme string, pairs [][2]string) (string, bool) {
 	var query []string
 	place := map[string]string{}
 	for _, p := range pairs {
 		switch name, value := p[0], p[1]; {
 		case name != "password" && name != "options" && strings.Contains(value, "="):
-			return "", false // it has swallowed the next pair, which may be the password
+			return "", false // the value includes the next pair, which may be the password
 		case name == "host", name == "port", name == "dbname":
 			place[name] = percent.Encode(value, "%/?&@#")
 		case value != "":

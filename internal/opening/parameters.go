@@ -12,13 +12,14 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// A Read reads the value of a parameter. Its error completes "the parameter …".
+// A Read parses a URL parameter's value into u. Its error message must continue the phrase "the
+// parameter …".
 type Read = func(u *storeurl.URL, value string) error
 
-// ErrConflict is for two parts of a URL that disagree.
+// ErrConflict means that two parts of a URL contradict each other.
 var ErrConflict = errors.New("contradicts another part of the URL: leave one out")
 
-// Certificates returns the parameters for the files of TLS.
+// Certificates returns the URL parameters that name TLS files: ca, cert and key.
 func Certificates() []storeurl.Parameter {
 	return []storeurl.Parameter{
 		{Name: "ca", Form: "ca=file", Help: "TLS: trusted CA certificates, in PEM (default the system's)", Read: CA},
@@ -27,18 +28,18 @@ func Certificates() []storeurl.Parameter {
 	}
 }
 
-// TLS returns Certificates and the parameter insecure.
+// TLS returns the parameters of [Certificates], plus the parameter insecure.
 func TLS() []storeurl.Parameter {
 	return append(Certificates(), storeurl.Parameter{Name: "insecure", Form: "insecure=true", Help: "TLS: trust any server", Read: Insecure})
 }
 
-// CA reads the name of the file with the authorities.
+// CA is the [Read] for the path of the file with the trusted CA certificates.
 func CA(u *storeurl.URL, value string) error { return once(&u.TLS.CA, value) }
 
-// Cert reads the name of the file with the client's certificate.
+// Cert is the [Read] for the path of the client's certificate.
 func Cert(u *storeurl.URL, value string) error { return once(&u.TLS.Cert, value) }
 
-// Key reads the name of the file with the client's key.
+// Key is the [Read] for the path of the client's private key.
 func Key(u *storeurl.URL, value string) error { return once(&u.TLS.Key, value) }
 
 func once(to *string, value string) error {
@@ -49,7 +50,7 @@ func once(to *string, value string) error {
 	return nil
 }
 
-// Insecure reads whether any certificate will do.
+// Insecure is the [Read] for the boolean that turns off verification of the server's certificate.
 func Insecure(u *storeurl.URL, value string) (err error) {
 	if u.TLS.Insecure, err = strconv.ParseBool(value); err != nil {
 		return errors.New("must be true or false")
@@ -57,7 +58,7 @@ func Insecure(u *storeurl.URL, value string) (err error) {
 	return nil
 }
 
-// Login returns the parameters user and password.
+// Login returns the URL parameters user and password.
 func Login() []storeurl.Parameter {
 	return []storeurl.Parameter{
 		{Name: "user", Read: func(u *storeurl.URL, value string) error {
@@ -71,7 +72,7 @@ func Login() []storeurl.Parameter {
 	}
 }
 
-// Names returns a parameter for each word of names.
+// Names returns one parameter for each space-separated word in names. All are parsed by read.
 func Names(names string, read Read) (list []storeurl.Parameter) {
 	for name := range strings.FieldsSeq(names) {
 		list = append(list, storeurl.Parameter{Name: name, Read: read})
@@ -79,10 +80,12 @@ func Names(names string, read Read) (list []storeurl.Parameter) {
 	return list
 }
 
-// Ignore reads a setting of another client that changes neither the locks nor TLS.
+// Ignore is a [Read] that discards the value. Use it for other clients' settings that affect neither
+// locks nor TLS.
 func Ignore(*storeurl.URL, string) error { return nil }
 
-// As keeps a value as the parameter name.
+// As returns a [Read] that stores the value under the parameter called name. It fails if that
+// parameter already has a different value.
 func As(name string) Read {
 	return func(u *storeurl.URL, value string) error {
 		if had := u.Get(name); had != "" && had != value {
@@ -93,7 +96,8 @@ func As(name string) Read {
 	}
 }
 
-// Choice hands read the meaning of a value, in whatever case that was written.
+// Choice returns a [Read] that looks the value up in meanings, ignoring case, and passes the result to
+// read.
 func Choice(read Read, meanings map[string]string) Read {
 	return func(u *storeurl.URL, value string) error {
 		meaning, ok := meanings[strings.ToLower(value)]
@@ -104,7 +108,7 @@ func Choice(read Read, meanings map[string]string) Read {
 	}
 }
 
-// Span returns a parameter that is a length of time.
+// Span returns a parameter whose value is a positive duration.
 func Span(name, example, help string) storeurl.Parameter {
 	return storeurl.Parameter{Name: name, Form: name + "=" + example, Help: help, Read: func(u *storeurl.URL, value string) error {
 		d, err := time.ParseDuration(value)
@@ -119,13 +123,13 @@ func Span(name, example, help string) storeurl.Parameter {
 	}}
 }
 
-// Duration returns the value of a Span, or 0.
+// Duration returns the value of a parameter that [Span] has parsed, or 0 if it is not set.
 func Duration(u *storeurl.URL, name string) time.Duration {
 	d, _ := time.ParseDuration(u.Get(name))
 	return d
 }
 
-// Number returns the value of a parameter that is a number, or 0.
+// Number returns the value of an integer parameter, or 0 if it is not set.
 func Number(u *storeurl.URL, name string) int {
 	n, _ := strconv.Atoi(u.Get(name))
 	return n

@@ -1,4 +1,4 @@
-// Package percent reads and writes the escapes of URLs.
+// Package percent encodes and decodes the percent escapes in URLs.
 package percent
 
 import (
@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Decode decodes the escapes of s, and leaves a % that begins none as it is.
+// Decode decodes the percent escapes in s. A % that does not begin a valid escape stays unchanged.
 func Decode(s string) string {
 	if !strings.Contains(s, "%") {
 		return s
@@ -25,7 +25,8 @@ func Decode(s string) string {
 	return b.String()
 }
 
-// Encode escapes the special bytes of s, and all that are not visible ASCII.
+// Encode percent-encodes the bytes of s that are listed in special, or are not visible ASCII
+// characters.
 func Encode(s, special string) string {
 	const hex = "0123456789ABCDEF"
 	var b strings.Builder

@@ -1,15 +1,15 @@
-// Package recent remembers the last few things that happened, as backends remember how
-// claims ended.
+// Package recent provides a bounded map of the most recently added keys. Backends use it, for example,
+// to remember how claims ended.
 package recent
 
 // size is how many keys a Map remembers.
 const size = 4096
 
-// A Map has values for the last 4096 keys that were added. The zero value is empty. It is
+// A Map keeps the values of the last 4096 keys that were added. The zero value is an empty map. It is
 // not safe for concurrent use.
 type Map[K comparable, V any] struct {
 	values map[K]V
-	ring   []K // the keys of values, the oldest at next once the ring is full
+	ring   []K // a ring buffer of the keys in values; once it is full, ring[next] is the oldest
 	next   int
 }
 

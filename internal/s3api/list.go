@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// List returns one page of the names that begin with start, and have no slash after it. The first
-// page has the token "". After the last page, next is empty.
+// List returns one page of the object names that begin with start, and have no slash after it. Pass
+// the token "" for the first page, and then the returned next, which is empty after the last page.
 func (b *Bucket) List(ctx context.Context, start, token string) (names []string, next string, err error) {
 	query := "/?delimiter=%2F&list-type=2&prefix=" + escape(b.Prefix+start)
 	if token != "" {

@@ -9,11 +9,12 @@ import (
 	"unicode/utf8"
 )
 
-// maxPrefix leaves room for our names within the 1,024 bytes that S3 allows.
+// maxPrefix is the maximum length of a prefix. It leaves room for pawl's object names within the 1,024
+// bytes that S3 allows.
 const maxPrefix = 700
 
-// CleanPrefix returns the usual form of a prefix: its parts, each with one slash after it. So
-// "a/b", "/a/b/" and "a//b" name the same locks.
+// CleanPrefix returns the canonical form of a prefix, in which each segment is followed by one slash.
+// "a/b", "/a/b/" and "a//b" therefore name the same locks.
 func CleanPrefix(prefix string) (string, error) {
 	if !utf8.ValidString(prefix) || strings.ContainsFunc(prefix, unicode.IsControl) {
 		return "", errors.New("the prefix contains a control character or invalid UTF-8: remove that character")
@@ -22,7 +23,7 @@ func CleanPrefix(prefix string) (string, error) {
 	for part := range strings.SplitSeq(prefix, "/") {
 		switch part {
 		case "", ".":
-		case "..": // some servers and proxies resolve it, and others don't
+		case "..": // reject it, because some servers and proxies resolve it, and others don't
 			return "", errors.New(`the prefix contains the segment "..": write the full path from the root of the bucket`)
 		default:
 			clean.WriteString(part + "/")
@@ -34,8 +35,8 @@ func CleanPrefix(prefix string) (string, error) {
 	return clean.String(), nil
 }
 
-// CleanURL returns the usual form of the URL of a server or a bucket. Its error completes "the URL …",
-// and quotes nothing of it.
+// CleanURL returns the canonical form of a server's or a bucket's URL. Its error message continues the
+// phrase "the URL …", and quotes no part of the URL.
 func CleanURL(text string) (*url.URL, error) {
 	u, err := url.Parse(strings.TrimSpace(text))
 	switch {
@@ -50,5 +51,6 @@ func CleanURL(text string) (*url.URL, error) {
 	return &url.URL{Scheme: u.Scheme, Host: host, Path: strings.TrimRight(u.Path, "/")}, nil
 }
 
-// escape writes s as a signature has it: all but letters, digits and -._~ is escaped.
+// escape percent-encodes s as AWS signatures require: everything but letters, digits and -._~ is
+// escaped.
 func escape(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") }

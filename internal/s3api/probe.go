@@ -15,11 +15,12 @@ import (
 )
 
 const (
-	// probeObjects is how many objects the probes of all clients share. Cron starts many clients at
-	// once, and some servers take a second for each rival writer.
+	// probeObjects is the number of objects among which each probe picks one at random. Cron starts
+	// many clients simultaneously, and some servers take a second for each concurrent writer of one
+	// object.
 	probeObjects = 256
 
-	// probeRivals is how often one call begins again, because another client has used the same object.
+	// probeRivals limits how often one call restarts because another client has used the same object.
 	probeRivals = 8
 
 	// throttledWrite is less than a write waits if the server takes one in a second.
@@ -39,28 +40,28 @@ type Probe struct {
 	bucket    *Bucket
 	passed    atomic.Bool
 	throttled atomic.Bool   // see FoundThrottle
-	turn      chan struct{} // has a value while a call runs
+	turn      chan struct{} // a semaphore of size 1, held while Run is in progress
 
-	// The rest is guarded by turn. It outlasts a call, because on a slow network no single attempt
-	// of a client may have time for all requests.
+	// The remaining fields are guarded by turn. They keep the probe's progress between calls, because
+	// on a slow network no single acquire attempt may have time for all of its requests.
 	next  step
 	name  string
-	old   string // the ETag before our write
-	sent  []byte // by our last write
-	bare  bool   // our write has tried old without quotes
+	old   string // the object's ETag before the probe's write
+	sent  []byte // the content of the probe's last write
+	bare  bool   // the write has been retried with old unquoted
 	busy  int    // how often the server was too busy for a write
 	wrote bool   // until then, a busy server shows no limit on one object
 }
 
-// A step makes one request, and returns the next step. After the last one it returns nil.
+// A step sends one of a probe's requests, and returns the next step, or nil after the last.
 type step func(*Probe, context.Context) (step, error)
 
-// NewProbe returns a probe of b that has sent nothing yet.
+// NewProbe returns a probe for b. It sends no request.
 func NewProbe(b *Bucket) *Probe { return &Probe{bucket: b, turn: make(chan struct{}, 1)} }
 
-// Run returns nil if the server honours both conditions. From then on it sends nothing. If the server
-// can't keep locks, the error is [driver.ErrUnsupported]. Any other error proves nothing, and the next
-// call goes on from there.
+// Run returns nil if the server honours both If-Match and If-None-Match. Later calls then send no
+// requests. If the server can't store locks safely, the error is [driver.ErrUnsupported]. Any other
+// error is inconclusive, and the next call resumes the probe.
 func (p *Probe) Run(ctx context.Context) error {
 	if p.passed.Load() {
 		return nil
@@ -111,7 +112,8 @@ var errRival = errors.New("other clients keep changing the objects that pawl use
 
 var errForeign = errors.New("belongs to another program")
 
-// ProbeMark begins each object of a probe. A probe overwrites no other.
+// ProbeMark is the start of every probe object's content. A probe never overwrites an object without
+// it.
 const ProbeMark = `{"about":"pawl tests conditional writes with this object"`
 
 func (p *Probe) read(ctx context.Context) (step, error) {
@@ -124,7 +126,7 @@ func (p *Probe) read(ctx context.Context) (step, error) {
 	return (*Probe).write, err
 }
 
-// write has a true condition.
+// write makes a conditional write whose condition is true, so it should succeed.
 func (p *Probe) write(ctx context.Context) (step, error) {
 	tag, err := p.put(ctx, p.old)
 	switch {
@@ -136,7 +138,8 @@ func (p *Probe) write(ctx context.Context) (step, error) {
 	return (*Probe).createAgain, nil
 }
 
-// readCreated gets an ETag the way that locks do, for a write with If-Match.
+// readCreated reads the new object's ETag in the same way as locks do, to test a write with If-Match
+// next.
 func (p *Probe) readCreated(ctx context.Context) (step, error) {
 	o, err := p.bucket.Get(ctx, p.name)
 	if err == nil && o.ETag == "" {
@@ -146,13 +149,14 @@ func (p *Probe) readCreated(ctx context.Context) (step, error) {
 	return (*Probe).write, err
 }
 
-// explainRefusal finds out why a true condition has failed. On such a server no lock could be renewed.
+// explainRefusal finds out why a write was rejected although its condition should have been true. If
+// the server is at fault, no lock could be renewed on it.
 func (p *Probe) explainRefusal(ctx context.Context) (step, error) {
 	o, err := p.bucket.Get(ctx, p.name)
 	switch {
 	case err != nil:
 		return nil, err
-	case bytes.Equal(o.Data, p.sent) && p.old == "": // a proxy has sent our write twice
+	case bytes.Equal(o.Data, p.sent) && p.old == "": // the write did succeed: a proxy sent it twice, and the duplicate was rejected
 		p.old = o.ETag
 		return (*Probe).write, nil
 	case bytes.Equal(o.Data, p.sent):
@@ -198,7 +202,7 @@ func (p *Probe) readAgain(ctx context.Context) (step, error) {
 	return nil, nil
 }
 
-// put writes a new content each time, so that no ETag comes back.
+// put writes the probe's object with new random content, so that an earlier ETag never recurs.
 func (p *Probe) put(ctx context.Context, old string) (string, error) {
 	p.sent = fmt.Appendf(nil, `%s,"write":%q}`, ProbeMark, crypto.Text())
 	sent, before := time.Now(), p.busy

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Slug returns the first n bytes of key in lower case, with a dash for all but letters and digits.
-// The slug of a prefix is a prefix of the slug.
+// Slug returns the first n bytes of key in lower case, with each byte that is not a letter or a digit
+// replaced by a dash. The slug of a key's prefix is a prefix of the key's slug.
 func Slug(key string, n int) string {
 	b := []byte(key[:min(len(key), n)])
 	for i, c := range b {
@@ -21,14 +21,15 @@ func Slug(key string, n int) string {
 	return string(b)
 }
 
-// Name returns the slug of key, and a hash that keeps two keys apart. Stores keep these names, so
-// they can never change.
+// Name returns key's slug, followed by a hash that makes it unique. Stores keep locks under these
+// names, so this function must never change.
 func Name(key string, n int) string {
 	sum := sha256.Sum256([]byte(key))
 	return fmt.Sprintf("%s-%x", Slug(key, n), sum[:16])
 }
 
-// CutHash returns the slug in a name, and whether name ends with a hash as those of Name do.
+// CutHash returns name without its hash suffix, and whether it had a suffix of the form that [Name]
+// appends.
 func CutHash(name string) (slug string, ok bool) {
 	dash := strings.LastIndexByte(name, '-')
 	if hash := name[dash+1:]; dash < 0 || len(hash) != 32 || strings.Trim(hash, "0123456789abcdef") != "" {

@@ -62,7 +62,7 @@ func (r *retryAfter) await(ctx context.Context) error {
 	}
 	refusal := fmt.Errorf("%w: %w, and asked clients to wait for another %v", driver.ErrRefused, busy, d.Round(time.Second/10))
 	if timeLeft(ctx) <= d {
-		return refusal // at the deadline the caller would only hear of a timeout
+		return refusal // fail now, because waiting until the deadline would only give the caller a timeout error
 	}
 	if err := workers.Sleep(ctx, d); err != nil {
 		return fmt.Errorf("%w: %w", refusal, err)

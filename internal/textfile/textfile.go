@@ -1,4 +1,5 @@
-// Package textfile reads files as people save them.
+// Package textfile reads text files, whatever byte order mark and line endings an editor has saved
+// them with.
 package textfile
 
 import (
@@ -11,12 +12,12 @@ import (
 	"unicode/utf16"
 )
 
-// MaxPEM limits a file with certificates, a key or credentials. The bundle of all public
-// authorities fits many times.
+// MaxPEM is the maximum size of a file with certificates, a key or credentials. It is many times the
+// size of a bundle of all public CAs.
 const MaxPEM = 4 << 20
 
-// Read returns the text of a file, see [Decode]. It refuses one of more than limit bytes,
-// because a part of a file may mean something else than the whole.
+// Read returns a file's text, decoded by [Decode]. It rejects a file of more than limit bytes instead
+// of truncating it, because truncation could change its meaning.
 func Read(name string, limit int64) (string, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -43,13 +44,13 @@ func KeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	return tls.X509KeyPair([]byte(cert), []byte(key))
 }
 
-// TooLarge returns the error for a file above its limit.
+// TooLarge returns the error for a file that exceeds its size limit.
 func TooLarge(name string, limit int64) error {
 	return fmt.Errorf("%q is larger than the limit of %g MiB: shorten it, or name another file", name, float64(limit)/(1<<20))
 }
 
-// Decode returns the text of a file without its byte order mark, and with LF at the ends of
-// lines. It decodes UTF-16, which PowerShell writes.
+// Decode returns a file's text without its byte order mark, and with LF line endings. It also decodes
+// UTF-16, which PowerShell writes.
 func Decode(b []byte) string {
 	text := string(b)
 	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// maxUnderway is how many pieces of data a connection keeps back in one direction. A sender
-// with more must wait, as it would for a full socket.
+// maxUnderway is the maximum number of chunks that a connection delays in one direction. A sender with
+// more must wait, as it would for a full socket buffer.
 const maxUnderway = 1024
 
 func (w *Wire) serve(l *link) {
@@ -23,10 +23,10 @@ func (w *Wire) serve(l *link) {
 	w.mu.Unlock()
 }
 
-// carry copies from one end to the other. When the sender hangs up, the receiver
-// gets what was sent before, and then learns of it.
+// carry copies data from one end of a connection to the other. When the sender closes its end, the
+// receiver first gets all earlier data, and then sees the close.
 //
-// It goes on reading while earlier data is kept back, so that delays don't add up.
+// carry keeps reading while earlier data is delayed, so that the delays don't add up.
 func (w *Wire) carry(l *link, dir Direction, from, to net.Conn) {
 	deliver := func(data []byte) {
 		if l.silent.Load() {
@@ -37,7 +37,7 @@ func (w *Wire) carry(l *link, dir Direction, from, to net.Conn) {
 		}
 	}
 	underway := make(chan struct{}, maxUnderway)
-	delivered := make(chan struct{}) // closed when all that was read so far has gone on
+	delivered := make(chan struct{}) // closed when everything read so far has been delivered
 	close(delivered)
 	buf := make([]byte, 64<<10)
 	for err := error(nil); err == nil; {
@@ -76,8 +76,8 @@ func (w *Wire) carry(l *link, dir Direction, from, to net.Conn) {
 	}
 }
 
-// admit decides what happens to data that came just now. If the data must be kept back, wait
-// returns when it may go on.
+// admit decides whether a chunk that has just arrived is delivered, delayed or lost. If it is delayed,
+// wait blocks until it may be delivered.
 func (w *Wire) admit(l *link, dir Direction) (wait func(), lost bool) {
 	w.mu.Lock()
 	watch := w.watch

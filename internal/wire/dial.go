@@ -6,7 +6,7 @@ import (
 	"syscall"
 )
 
-// Dial connects to a server over w, as net.Dialer does without.
+// Dial is like net.Dialer.DialContext, but the connection passes through w.
 func (w *Wire) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if !w.Open() {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}

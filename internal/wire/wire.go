@@ -1,5 +1,5 @@
-// Package wire is a wire between clients and servers that can be cut, held up and
-// made to lose what it carries.
+// Package wire injects network faults between clients and servers. It can break connections, delay
+// data and lose it.
 package wire
 
 import (
@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// A Wire carries connections. The zero value is a plain one.
+// A Wire forwards the data of connections, and injects faults into them. The zero value injects none.
 type Wire struct {
 	running sync.WaitGroup
 
@@ -17,12 +17,12 @@ type Wire struct {
 	closed bool             // guarded by mu
 	refuse bool             // guarded by mu
 	links  map[*link]bool   // guarded by mu
-	held   [2]time.Time     // until when nothing passes, by direction; guarded by mu
-	delay  [2]time.Duration // how much later everything arrives, by direction; guarded by mu
-	drop   [2]bool          // whether what comes is lost, by direction; guarded by mu
+	held   [2]time.Time     // all data is held back until this time, by direction; guarded by mu
+	delay  [2]time.Duration // the latency added to all data, by direction; guarded by mu
+	drop   [2]bool          // whether all data is discarded, by direction; guarded by mu
 	watch  func(Direction)  // guarded by mu
 	struck Struck           // guarded by mu
-	healed chan struct{}    // closed by the next Heal, nil if nothing waits; guarded by mu
+	healed chan struct{}    // closed by the next Heal; nil if no data has been delayed since the last; guarded by mu
 }
 
 // A link is one connection on a wire.
@@ -32,15 +32,15 @@ type link struct {
 	cutAtRequest   atomic.Bool
 }
 
-// Struck is how often something was the worse for a wire.
+// Struck counts the faults that a wire has injected.
 type Struck struct {
-	Lost    [2]int // to Drop or Silence, by direction
-	Delayed [2]int // by Hold or Delay, by direction
-	Cut     int    // connections, by Cut or Reset
-	Refused int    // connections, by Refuse
+	Lost    [2]int // chunks lost to Drop or Silence, by direction
+	Delayed [2]int // chunks delayed by Hold or Delay, by direction
+	Cut     int    // connections broken by Cut or Reset
+	Refused int    // connections rejected because of Refuse
 }
 
-// A Direction is what a Wire does something to.
+// A Direction selects the data that a fault affects: from client to server, or back.
 type Direction int
 
 // The two directions.
@@ -49,7 +49,7 @@ const (
 	Replies
 )
 
-// Open reports whether a new connection is welcome.
+// Open reports whether the wire accepts a new connection.
 func (w *Wire) Open() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -59,7 +59,7 @@ func (w *Wire) Open() bool {
 	return !w.refuse && !w.closed
 }
 
-// Join carries what the two say to each other, until both have hung up.
+// Join forwards data between client and server in the background, until both have closed their ends.
 func (w *Wire) Join(client, server net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -76,7 +76,7 @@ func (w *Wire) Join(client, server net.Conn) {
 	w.running.Go(func() { w.serve(l) })
 }
 
-// Close breaks all connections, and waits until nothing is carried any more.
+// Close breaks all connections, and waits until forwarding has stopped.
 func (w *Wire) Close() {
 	w.mu.Lock()
 	w.closed = true
@@ -86,7 +86,7 @@ func (w *Wire) Close() {
 	w.running.Wait()
 }
 
-// Cut breaks all connections that there are. New ones are welcome.
+// Cut closes all existing connections. New ones are still accepted.
 func (w *Wire) Cut() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -107,8 +107,7 @@ func (w *Wire) CutAtNextRequest() {
 	}
 }
 
-// Reset breaks them as Cut does, with a reset in place of an orderly end where the
-// network has that.
+// Reset is like Cut, but TCP connections end with a reset instead of an orderly close.
 func (w *Wire) Reset() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -123,8 +122,8 @@ func (w *Wire) Reset() {
 	}
 }
 
-// Silence loses all that the present connections carry, for good, as a firewall does that has
-// forgotten them. Neither end learns of it, or that the other end hangs up. New connections work.
+// Silence permanently discards all data on the existing connections, like a firewall that has dropped
+// their state. Neither end gets an error, or sees the other end close. New connections work.
 func (w *Wire) Silence() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -133,60 +132,60 @@ func (w *Wire) Silence() {
 	}
 }
 
-// Watch calls f for each piece of data that comes, before the wire decides what happens to it.
-// So f can start a fault at a chosen request. Connections call f concurrently.
+// Watch makes the wire call f for each chunk of data, before it decides what happens to that chunk. f
+// can therefore start a fault at a chosen request. Different connections call f concurrently.
 func (w *Wire) Watch(f func(Direction)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.watch = f
 }
 
-// Refuse lets no new connection come, until Heal.
+// Refuse rejects new connections until Heal is called.
 func (w *Wire) Refuse() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.refuse = true
 }
 
-// Blackhole lets nothing pass, either way, until Heal. Nothing is lost.
+// Blackhole holds back all data in both directions until Heal is called. No data is lost.
 func (w *Wire) Blackhole() {
 	w.Hold(Requests, time.Hour)
 	w.Hold(Replies, time.Hour)
 }
 
-// Hold keeps back what comes within d, and delivers it then, also if its sender has
-// hung up.
+// Hold holds back the data that arrives during the next d, and then delivers it, even if its sender
+// has closed the connection.
 func (w *Wire) Hold(dir Direction, d time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.held[dir] = time.Now().Add(d)
 }
 
-// Delay makes everything arrive d after it was sent, until Heal. The order stays.
+// Delay adds a latency of d to all data until Heal is called. The data stays in order.
 func (w *Wire) Delay(dir Direction, d time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.delay[dir] = d
 }
 
-// Drop loses all that comes, until Heal.
+// Drop discards all data in the direction dir until Heal is called.
 func (w *Wire) Drop(dir Direction) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.drop[dir] = true
 }
 
-// Struck returns what the wire has done to what it carries.
+// Struck returns the counts of the faults that the wire has injected.
 func (w *Wire) Struck() Struck {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.struck
 }
 
-// Lost returns how often something was lost to Drop or Silence.
+// Lost returns the number of chunks that were lost to Drop or Silence in the direction dir.
 func (w *Wire) Lost(dir Direction) int { return w.Struck().Lost[dir] }
 
-// Heal makes it a plain wire again. Silenced connections stay silent.
+// Heal ends all faults, except that silenced connections stay silent.
 func (w *Wire) Heal() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

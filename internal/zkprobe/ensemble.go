@@ -24,7 +24,7 @@ func (s Server) SameEnsemble(ctx context.Context, other Server, digest string) (
 			same, err = other.resumes(ctx, session)
 		}
 	}
-	return same, cmp.Or(err, end(!same)) // a session that has expired meanwhile shows nothing
+	return same, cmp.Or(err, end(!same)) // if other did not know the session, closing it here confirms that it had not simply expired
 }
 
 // begin opens a session that a majority knows. end hangs up, and may close the session first.
@@ -49,13 +49,14 @@ func (s Server) begin(ctx context.Context, digest string) (session login, end fu
 		err = request(c, opAuth, appendText(appendText(make([]byte, 4), "digest"), digest))
 	}
 	if err == nil {
-		// With localSessionsEnabled, the other servers learn of a session when it first asks for an
-		// ephemeral node. This one can't be made, because it has neither a parent nor an ACL.
+		// With localSessionsEnabled, the other servers learn of a session only when it first tries to
+		// create an ephemeral node. This create always fails, because the node has neither a parent nor
+		// an ACL.
 		const path, ephemeral = "/zookeeper/pawl/probe", 1
 		err = request(c, opCreate, binary.BigEndian.AppendUint32(append(appendText(nil, path), make([]byte, 8)...), ephemeral))
 	}
 	if err != nil {
-		_ = end(true) // or it expires
+		_ = end(true) // if closing fails, the session expires by itself
 	}
 	return began.Login, end, err
 }
@@ -84,7 +85,7 @@ func (s Server) resumes(ctx context.Context, session login) (bool, error) {
 	if err != nil || resumed.Timeout <= 0 {
 		return false, err
 	}
-	_ = request(c, opClose, nil) // or it expires
+	_ = request(c, opClose, nil) // if closing fails, the session expires by itself
 	return true, nil
 }
 
@@ -108,7 +109,7 @@ type greeting struct {
 	Login            login
 }
 
-// greet begins a session, or resumes that of l.
+// greet sends a connect request, which starts a new session, or resumes the one that l names.
 func greet(c net.Conn, l login) (g greeting, err error) {
 	hello := struct {
 		Version  int32
@@ -120,7 +121,8 @@ func greet(c net.Conn, l login) (g greeting, err error) {
 	return g, err
 }
 
-// request fails unless the server has taken it from a live session.
+// request sends one request. It returns an error unless the response shows that the server accepted
+// the session as live.
 func request(c net.Conn, op int32, body []byte) error {
 	var reply struct {
 		Xid  int32
@@ -136,7 +138,7 @@ func request(c net.Conn, op int32, body []byte) error {
 	return nil
 }
 
-// exchange sends one packet, and decodes the beginning of the next one into reply.
+// exchange sends one packet, and decodes the beginning of the response into reply.
 func exchange(c net.Conn, head any, body []byte, reply any) error {
 	packet, err := binary.Append(binary.BigEndian.AppendUint32(nil, uint32(binary.Size(head)+len(body))), binary.BigEndian, head)
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package zkprobe asks a ZooKeeper server for settings that its client library does not tell.
+// Package zkprobe queries a ZooKeeper server for settings that the client library does not expose.
 package zkprobe
 
 import (
@@ -13,23 +13,24 @@ import (
 	"github.com/pawlock/pawl/internal/neterr"
 )
 
-// A Server makes a new connection to one server.
+// A Server is a function that opens a new connection to one ZooKeeper server.
 type Server func(context.Context) (net.Conn, error)
 
-// patience bounds one question.
+// patience is the timeout of one query.
 const patience = 10 * time.Second
 
-// open returns a connection that ends with ctx, with the patience, or when end is called.
+// open returns a new connection, which times out after patience. It is closed when ctx is done, or
+// when end is called.
 func (s Server) open(ctx context.Context) (c net.Conn, end func(), err error) {
 	if c, err = s(ctx); err != nil {
 		return nil, nil, err
 	}
 	stop := context.AfterFunc(ctx, func() { c.Close() })
-	_ = c.SetDeadline(time.Now().Add(patience)) // a tunnel may have no deadlines
+	_ = c.SetDeadline(time.Now().Add(patience)) // ignore the error: a tunnelled connection may not support deadlines
 	return c, func() { stop(); c.Close() }, nil
 }
 
-// Word sends one of the commands of four letters, and returns the answer.
+// Word sends one of ZooKeeper's four-letter commands, and returns the response.
 func (s Server) Word(ctx context.Context, command string) (string, error) {
 	c, end, err := s.open(ctx)
 	if err != nil {
@@ -43,7 +44,7 @@ func (s Server) Word(ctx context.Context, command string) (string, error) {
 	return string(text), err
 }
 
-// Tick returns the server's tickTime, or 0 if it does not answer the command conf.
+// Tick returns the server's tickTime, or 0 if the server does not respond to the "conf" command.
 func (s Server) Tick(ctx context.Context) time.Duration {
 	text, err := s.Word(ctx, "conf")
 	for line := range strings.Lines(text) {
@@ -55,8 +56,9 @@ func (s Server) Tick(ctx context.Context) time.Duration {
 	return 0
 }
 
-// Agree asks the server for a session, and returns how long the server lets it be. The
-// shortest may be over on a busy server before there is an answer: then it asks again.
+// Agree requests a session with the given timeout, and returns the timeout that the server grants. On
+// a busy server, a very short session may expire before the response is sent, so Agree retries in that
+// case.
 func (s Server) Agree(ctx context.Context, session time.Duration) (agreed time.Duration, err error) {
 	for range 10 {
 		agreed, err = s.session(ctx, session)
@@ -74,14 +76,16 @@ func (s Server) Agree(ctx context.Context, session time.Duration) (agreed time.D
 
 var errNoSession = errors.New("the server rejected the session")
 
-// session begins a session, and ends it.
+// session starts a session with the given timeout, closes it, and returns the timeout that the server
+// granted.
 func (s Server) session(ctx context.Context, session time.Duration) (time.Duration, error) {
 	c, hangUp, err := s.open(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer hangUp()
-	// Version, last zxid, timeout, session and password of none.
+	// Build a connect request: protocol version, last zxid, timeout, session ID and password. All but
+	// the timeout are zero.
 	hello := binary.BigEndian.AppendUint32(make([]byte, 0, 48), 44)
 	hello = append(hello, make([]byte, 12)...)
 	hello = binary.BigEndian.AppendUint32(hello, uint32(session.Milliseconds()))
@@ -106,7 +110,7 @@ func (s Server) session(ctx context.Context, session time.Duration) (time.Durati
 	end = binary.BigEndian.AppendUint32(end, 1)
 	end = binary.BigEndian.AppendUint32(end, uint32(0x100000000+closeSession))
 	if _, err := c.Write(end); err == nil {
-		_, _ = io.Copy(io.Discard, c) // until the server closes: the session has ended then
+		_, _ = io.Copy(io.Discard, c) // wait for the server to close the connection, which shows that the session has ended
 	}
 	return time.Duration(answer.Timeout) * time.Millisecond, nil
 }

@@ -33,7 +33,7 @@ func Opener() storeurl.Opener {
 			{Name: "context", Form: "context=name", Help: "Kubernetes: the kubeconfig context (default the current one)"},
 			{Name: "kubeconfig", Form: "kubeconfig=file", Help: "Kubernetes: the kubeconfig (default KUBECONFIG, or ~/.kube/config)"},
 		},
-		Promises: func(*storeurl.URL) storeurl.Promises { return storeurl.Promises{Quorum: true} }, // as on etcd
+		Promises: func(*storeurl.URL) storeurl.Promises { return storeurl.Promises{Quorum: true} }, // Kubernetes stores its Leases in etcd
 		Clean:    cleanURL,
 		Connect:  opening.Connect(connect),
 		Open:     openURL,
@@ -44,7 +44,8 @@ func cleanURL(u *storeurl.URL) error {
 	u.Path = strings.TrimRight(u.Path, "/")
 	switch {
 	case u.Path == "":
-		// The namespace of a context differs between machines, and an unset variable leaves none.
+		// There is no default: the current context's namespace differs between machines, and an empty
+		// one may come from an unset shell variable.
 		return errors.New("it names no namespace: write kubernetes://default, for example")
 	case strings.ContainsAny(u.Path, "./"):
 		return errors.New("it takes only a namespace, and no server or path: write kubernetes://namespace, and choose the cluster with ?context=name")
@@ -83,7 +84,7 @@ func connect(u *storeurl.URL) (*Cluster, error) {
 		return nil, err
 	}
 	client := &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error {
-		return http.ErrUseLastResponse // the transport would send the token to any host
+		return http.ErrUseLastResponse // don't follow redirects: the transport would send the bearer token to any host
 	}}
 	return &Cluster{Client: client, Server: found.server, Name: found.cluster, Context: found.context}, nil
 }

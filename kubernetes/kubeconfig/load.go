@@ -15,24 +15,26 @@ import (
 	"github.com/pawlock/pawl/internal/textfile"
 )
 
-// maxKubeconfig is the largest size of a kubeconfig. A cluster takes about 6 KiB.
+// maxKubeconfig is the maximum size of a kubeconfig file. One cluster's entry takes about 6 KiB.
 const maxKubeconfig = 16 << 20
 
-// settings are those of one context, or of the pod.
+// settings are the connection settings of one kubeconfig context, or the pod's in-cluster
+// configuration.
 type settings struct {
 	config           *rest.Config
-	server           string // a URL
-	cluster, context string // empty in a pod
+	server           string // the API server's URL
+	cluster, context string // the names in the kubeconfig; empty with in-cluster configuration
 }
 
-// load finds the settings as kubectl does with its flags --kubeconfig and --context.
+// load finds the settings in the same way as kubectl. The arguments correspond to its flags
+// --kubeconfig and --context.
 func load(file, context string) (settings, error) {
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
-	if home, err := os.UserHomeDir(); err == nil && strings.HasPrefix(file, "~/") { // no shell expands it within a URL
+	if home, err := os.UserHomeDir(); err == nil && strings.HasPrefix(file, "~/") { // a shell does not expand ~ inside a URL
 		file = home + file[1:]
 	}
 	rules.ExplicitPath = file
-	rules.MigrationRules, rules.WarnIfAllMissing = nil, false // those would copy files, and print
+	rules.MigrationRules, rules.WarnIfAllMissing = nil, false // otherwise client-go would copy old kubeconfig files, and print warnings
 	files := strings.Join(rules.GetLoadingPrecedence(), ", ")
 	for _, name := range rules.GetLoadingPrecedence() {
 		if err := checkFile(name); err != nil {
@@ -53,10 +55,10 @@ func load(file, context string) (settings, error) {
 	config, err := loader.ClientConfig()
 	inKubeconfig := chosen != nil && all.Clusters[chosen.Cluster] != nil && all.Clusters[chosen.Cluster].Server != ""
 	if err == nil && file != "" && !inKubeconfig {
-		err = clientcmd.ErrEmptyConfig // client-go has taken the pod's cluster, which the URL does not mean
+		err = clientcmd.ErrEmptyConfig // client-go fell back to the pod's cluster, but the URL asked for the one in file
 	}
 	switch {
-	case chosen != nil && all.Clusters[chosen.Cluster] == nil: // in a pod, client-go would take the pod's cluster
+	case chosen != nil && all.Clusters[chosen.Cluster] == nil: // reject this, or inside a pod client-go would fall back to the pod's cluster
 		return settings{}, fmt.Errorf("the context %q names the cluster %q, which is not in %s: add it, or choose another with ?context=name", context, chosen.Cluster, files)
 	case clientcmd.IsEmptyConfig(err) && len(contexts) > 0:
 		return settings{}, fmt.Errorf("there is no current context with a server in %s: choose one of %q with ?context=name", files, contexts)
@@ -64,7 +66,7 @@ func load(file, context string) (settings, error) {
 		return settings{}, fmt.Errorf("there is no cluster in %s: name another file with ?kubeconfig=file", files)
 	case clientcmd.IsEmptyConfig(err):
 		return settings{}, fmt.Errorf("there is no cluster in %s, and pawl is not running in a pod with a service account token: set KUBECONFIG, or add ?kubeconfig=file", files)
-	case err != nil && strings.Contains(err.Error(), "proxy-url"): // the error quotes it, with its password
+	case err != nil && strings.Contains(err.Error(), "proxy-url"): // don't print err: it quotes the proxy URL, including its password
 		return settings{}, fmt.Errorf("a proxy-url in %s is not valid: write a URL with the scheme http, https or socks5", files)
 	case err != nil:
 		return settings{}, fmt.Errorf("the kubeconfig %s: %v", files, err)
@@ -81,7 +83,8 @@ func load(file, context string) (settings, error) {
 	return s, nil
 }
 
-// checkFile refuses a file that client-go would read without an end. It leaves all else to client-go.
+// checkFile rejects a device or an oversized file, which client-go would read without any limit. It
+// leaves all other checks to client-go.
 func checkFile(name string) error {
 	switch info, err := os.Stat(name); {
 	case err != nil, name == os.DevNull:

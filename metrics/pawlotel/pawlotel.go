@@ -52,8 +52,8 @@ type Options struct {
 	Class func(key string) string
 }
 
-// Telemetry makes the metrics and spans of one or several clients. Its methods are safe
-// for concurrent use.
+// Telemetry records OpenTelemetry metrics and spans for one or more clients. Its methods are safe for
+// concurrent use.
 type Telemetry struct {
 	classes *measure.Classes
 	holds   sync.Map // *pawl.Lease → openSpan, for the leases that are still held
@@ -64,7 +64,7 @@ type Telemetry struct {
 	renewErrors                  metric.Int64Counter
 }
 
-// An openSpan is the span of a lease that has not ended.
+// An openSpan is the span of a lease that is still held.
 type openSpan struct {
 	span  trace.Span
 	began time.Time
@@ -157,7 +157,8 @@ func (t *Telemetry) Observer(next *pawl.Observer) *pawl.Observer {
 	}, next)
 }
 
-// attempted records an attempt that has just ended with err, and returns its span.
+// attempted records the metrics and the span of an acquire that has just returned err, and returns the
+// span's context.
 func (t *Telemetry) attempted(ctx context.Context, key string, waited time.Duration, err error) trace.SpanContext {
 	now, class := time.Now(), t.class(key)
 	_, span := t.tracer.Start(ctx, "lock acquire", trace.WithTimestamp(now.Add(-waited)), trace.WithAttributes(attribute.String("pawl.lock.key", key)))

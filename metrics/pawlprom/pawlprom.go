@@ -178,7 +178,7 @@ func (m *Metrics) Observer(next *pawl.Observer) *pawl.Observer {
 	}, next)
 }
 
-// attempted counts an attempt that ended with err.
+// attempted records the metrics of an acquire that has returned err.
 func (m *Metrics) attempted(key string, waited time.Duration, err error) {
 	class, result := m.class(key), measure.Result(err)
 	m.waiting.WithLabelValues(class).Dec()

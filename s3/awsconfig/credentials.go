@@ -19,19 +19,20 @@ import (
 	"github.com/pawlock/pawl/internal/credential"
 )
 
-// credentials gets keys from a provider of the SDK, and sorts its errors.
+// credentials gets access keys from an AWS SDK provider, and classifies its errors.
 type credentials struct {
 	provider aws.CredentialsProvider
 	source   *credential.Source[aws.Credentials] // in place of provider; nil if that is the caller's, with its own cache
 
 	mu       sync.Mutex
-	worked   bool      // guarded by mu: a provider has returned keys
+	worked   bool      // guarded by mu: the provider has returned keys at least once
 	replaced time.Time // guarded by mu: when the cache of provider was last emptied
 }
 
 const noCredentials = "there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
 
-// get returns the present keys. Its error is [driver.ErrRefused], because no request is sent.
+// get returns the current access keys. Its errors wrap [driver.ErrRefused], because no request is sent
+// without keys.
 func (c *credentials) get(ctx context.Context) (aws.Credentials, error) {
 	c.mu.Lock()
 	provider, worked := c.provider, c.worked
@@ -46,12 +47,13 @@ func (c *credentials) get(ctx context.Context) (aws.Credentials, error) {
 	keys, err := retrieve(ctx)
 	switch {
 	case err == nil:
-	case ctx.Err() != nil: // the provider goes on, and a later request gets its keys
+	case ctx.Err() != nil: // the provider keeps running, and a later request gets its keys
 		return keys, fmt.Errorf("%w: timed out waiting for credentials: %w", driver.ErrRefused, ctx.Err())
 	case !worked && isLastResort(provider) && !overloaded(err):
 		return keys, denied(noCredentials)
 	case worked, overloaded(err), errors.As(err, new(*net.OpError)), errors.As(err, new(*url.Error)):
-		// A holder keeps trying for as long as its lease lasts.
+		// Report a temporary failure, not a permission error, so that a holder keeps retrying until its
+		// lease expires.
 		return keys, fmt.Errorf("%w: cannot get credentials: %s", driver.ErrRefused, withoutSecrets(err))
 	default:
 		return keys, denied("cannot get credentials: " + withoutSecrets(err) + "; check the profile, or log in again")
@@ -75,14 +77,15 @@ func (c *credentials) doubt(ctx context.Context, denied aws.Credentials) bool {
 	return c.source != nil && c.source.Doubt(ctx, denied)
 }
 
-// replace reports whether there are other keys than those that the server has refused.
+// replace refreshes the keys after the server has rejected those in refused. It reports whether the
+// request should be retried, which it should if the new keys differ or are still being fetched.
 func (c *credentials) replace(ctx context.Context, refused aws.Credentials) bool {
 	if c.source != nil {
 		other, late := c.source.Replace(ctx, refused)
 		return other || late != nil
 	}
 	c.mu.Lock()
-	if cache, ok := c.provider.(*aws.CredentialsCache); ok && time.Since(c.replaced) >= time.Second { // many requests learn of the same refusal
+	if cache, ok := c.provider.(*aws.CredentialsCache); ok && time.Since(c.replaced) >= time.Second { // at most once a second, because many concurrent requests get the same rejection
 		c.replaced = time.Now()
 		cache.Invalidate()
 	}
@@ -94,7 +97,8 @@ func (c *credentials) replace(ctx context.Context, refused aws.Credentials) bool
 	return keys.AccessKeyID != refused.AccessKeyID || keys.SecretAccessKey != refused.SecretAccessKey || keys.SessionToken != refused.SessionToken
 }
 
-// overloaded reports whether a source of credentials has answered that it can't serve now.
+// overloaded reports whether a credentials service has responded that it is temporarily unavailable or
+// throttling.
 func overloaded(err error) bool {
 	var status interface{ HTTPStatusCode() int }
 	if errors.As(err, &status) {
@@ -110,7 +114,8 @@ func overloaded(err error) bool {
 	return strings.HasPrefix(code.ErrorCode(), "Throttling") || code.ErrorCode() == "IDPCommunicationError"
 }
 
-// isLastResort reports whether the SDK has found no setting, and so asks for the role of an EC2 machine.
+// isLastResort reports whether the SDK found no configured credentials, and has fallen back to the EC2
+// instance role.
 func isLastResort(p aws.CredentialsProvider) bool {
 	s, ok := p.(aws.CredentialProviderSource)
 	return ok && slices.Equal(s.ProviderSources(), []aws.CredentialSource{aws.CredentialSourceIMDS})
@@ -120,7 +125,8 @@ func denied(text string) error {
 	return fmt.Errorf("%w: %w: %s", driver.ErrRefused, fs.ErrPermission, text)
 }
 
-// withoutSecrets returns the text of err. The SDK quotes all output of a credential_process that it can't parse.
+// withoutSecrets returns err's message in a form that is safe to print. If the SDK can't parse the
+// output of a credential_process, its error quotes all of that output, which may contain keys.
 func withoutSecrets(err error) string {
 	if strings.Contains(err.Error(), "process output:") {
 		return "the output of credential_process is not in the JSON format that AWS specifies"

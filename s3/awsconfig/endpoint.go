@@ -13,14 +13,16 @@ import (
 	"github.com/pawlock/pawl/internal/s3api"
 )
 
-// bucketURL returns where the bucket is. The endpoint and the addressing of the store's URL may be empty.
+// bucketURL returns the bucket's base URL. endpoint and addressing are the parameters of the store's
+// URL, and may be empty.
 func bucketURL(cfg aws.Config, bucket, endpoint, addressing string) (string, error) {
 	if endpoint == "" {
 		endpoint = configuredEndpoint(cfg)
 	}
 	if endpoint == "" {
 		endpoint = "https://" + awsHost(cfg)
-		// The certificate of AWS covers only one more part of a host name.
+		// AWS's wildcard certificate covers only one extra label, so the bucket goes into the host name
+		// only if it is a plain label without dots.
 		if addressing == "" && strings.Trim(bucket, "abcdefghijklmnopqrstuvwxyz0123456789-") == "" {
 			addressing = "virtual"
 		}
@@ -29,8 +31,9 @@ func bucketURL(cfg aws.Config, bucket, endpoint, addressing string) (string, err
 	if err != nil {
 		return "", fmt.Errorf("the endpoint in AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or the profile %w", err)
 	}
-	// The server would take the second copy of the bucket for a part of the prefix. A client with the
-	// right endpoint would then hold the same lock.
+	// Reject an endpoint that already includes the bucket. The server would treat the second copy of
+	// the bucket's name as a part of the prefix, so this client and one with the right endpoint could
+	// both hold the same lock.
 	rest, inHost := strings.CutPrefix(u.Hostname(), bucket+".")
 	inHost = inHost && (strings.Contains(rest, ".") || rest == "localhost") && net.ParseIP(u.Hostname()) == nil
 	if addressing != "path" && (inHost || strings.HasSuffix(u.Path, "/"+bucket) || strings.HasPrefix(u.Path, "/"+bucket+"/")) {
@@ -46,8 +49,9 @@ func bucketURL(cfg aws.Config, bucket, endpoint, addressing string) (string, err
 	return u.String(), nil
 }
 
-// configuredEndpoint returns the endpoint for S3 in the order of the AWS tools: the variable for S3, the
-// one for all services, and then the same two in the profile.
+// configuredEndpoint returns the configured S3 endpoint, or "". It uses the same precedence as the AWS
+// tools: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, and then the corresponding two settings in the
+// profile.
 func configuredEndpoint(cfg aws.Config) string {
 	ctx := context.Background()
 	if ignore, _, _ := config.GetIgnoreConfiguredEndpoints(ctx, cfg.ConfigSources); ignore {
@@ -71,7 +75,7 @@ func configuredEndpoint(cfg aws.Config) string {
 	return aws.ToString(cfg.BaseEndpoint)
 }
 
-// awsHost returns the host of S3 in the region of cfg.
+// awsHost returns the host name of AWS S3 in cfg's region.
 func awsHost(cfg aws.Config) string {
 	type variants interface {
 		GetUseFIPSEndpoint(context.Context) (aws.FIPSEndpointState, bool, error)
@@ -79,7 +83,7 @@ func awsHost(cfg aws.Config) string {
 	}
 	var fips aws.FIPSEndpointState
 	var dual aws.DualStackEndpointState
-	for _, source := range cfg.ConfigSources { // the first that has a setting counts
+	for _, source := range cfg.ConfigSources { // the first source that has a setting wins
 		if s, ok := source.(variants); ok {
 			f, _, _ := s.GetUseFIPSEndpoint(context.Background())
 			d, _, _ := s.GetUseDualStackEndpoint(context.Background())

@@ -17,26 +17,29 @@ import (
 // identifier with a later timeline shows a successor.
 type server struct {
 	started  string // in microseconds, so no two servers share it; the name of its address if it is not told
-	system   string // from initdb; a standby has that of its primary. Empty if it is not told
-	timeline string // eight hex digits; a promotion raises it. Empty if it is not told
+	system   string // the system identifier from initdb, which a standby shares with its primary; empty if the server does not reveal it
+	timeline string // the WAL timeline as eight hex digits, which a promotion increases; empty if the server does not reveal it
 }
 
 func (s server) is(other server) bool { return s.started == other.started }
 
-// succeeds reports whether s was promoted from the data of other.
+// succeeds reports whether s is a successor of other: it has the same system identifier, and a later
+// timeline.
 func (s server) succeeds(other server) bool {
 	return s.system == other.system && other.timeline != "" && s.timeline > other.timeline
 }
 
-// unrelated reports whether neither server has ever been a standby of the other.
+// unrelated reports whether s and other are known to be different database systems, so that neither
+// has ever been a standby of the other.
 func (s server) unrelated(other server) bool {
 	return s.system != "" && other.system != "" && s.system != other.system
 }
 
-// lacksLocksOf reports whether s is known not to continue the data of other.
+// lacksLocksOf reports whether s is known not to have other's latest data, because it is unrelated or
+// on an older timeline.
 func (s server) lacksLocksOf(other server) bool { return s.unrelated(other) || other.succeeds(s) }
 
-// serverKey names the server in the custom data of a connection.
+// serverKey is the key under which a connection's CustomData stores its server.
 const serverKey = "pawl.server"
 
 func serverOf(conn *pgconn.PgConn) server {
@@ -44,11 +47,12 @@ func serverOf(conn *pgconn.PgConn) server {
 	return s
 }
 
-// identify returns the check of a new connection to host. It refuses a server that only reads,
-// and notes any other in the connection.
+// identify returns the function that validates a new connection to host. It rejects a read-only
+// server. For any other, it stores the server's identity in the connection.
 //
-// By default every user may call these functions. But an operator can revoke them, and old
-// servers and some hosted ones lack the later ones. The answers before the first error count.
+// By default every user may call the SQL functions that it uses. But an operator can revoke that
+// permission, and old servers and some hosted ones lack the later functions. In that case the results
+// before the first error are used.
 func identify(host string) pgconn.ValidateConnectFunc {
 	questions := [...]string{
 		`SHOW transaction_read_only`,
@@ -56,7 +60,7 @@ func identify(host string) pgconn.ValidateConnectFunc {
 		`SELECT system_identifier FROM pg_control_system()`,
 		`SELECT CASE WHEN NOT pg_is_in_recovery() THEN left(pg_walfile_name(pg_current_wal_lsn()), 8) END`,
 	}
-	var skipped atomic.Int32 // so that the server logs the error only once
+	var skipped atomic.Int32 // how many of the last queries to omit from now on, so that the server logs their error only once
 	return func(ctx context.Context, conn *pgconn.PgConn) error {
 		results, err := conn.Exec(ctx, strings.Join(questions[:len(questions)-int(skipped.Load())], "; ")).ReadAll()
 		answers, n := [len(questions)]string{1: host}, 0

@@ -42,8 +42,8 @@ func NewClasses(of func(key string) string) *Classes {
 	return &Classes{of: of, known: make(map[string]string)}
 }
 
-// Of returns the class of key, and whether it is new. It is "other" for a key without a
-// class, and if there are too many classes already.
+// Of returns key's class, and whether that class is seen for the first time. The class is "other" if
+// the key has none, or if its class is new and the limit on classes has been reached.
 func (c *Classes) Of(key string) (class string, added bool) {
 	class = strings.ToValidUTF8(c.of(key), "\uFFFD") // Prometheus panics on a label that is not valid UTF-8
 	class = strings.Map(harmless, class)
@@ -75,10 +75,10 @@ func Buckets() []float64 {
 	return []float64{.001, .005, .025, .1, .5, 1, 2.5, 5, 7.5, 10, 20, 30, 60, 300, 1800, 7200}
 }
 
-// Results has all results of an attempt to acquire a lock.
+// Results lists every value that [Result] can return.
 var Results = [...]string{"acquired", "busy", "timeout", "canceled", "error"}
 
-// Result returns how an attempt ended, from the error that its caller gets.
+// Result returns the label for the outcome of an acquire, given the error that its caller gets.
 func Result(err error) string {
 	switch {
 	case err == nil:
