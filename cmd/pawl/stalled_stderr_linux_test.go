@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -79,13 +80,18 @@ func TestAStalledStderrDoesNotKeepTheLock(t *testing.T) {
 	}
 }
 
-func TestAStalledStderrDoesNotDelayTheHandle(t *testing.T) {
+func TestAcquireRenewsUntilItsStalledStderrIsRead(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	drain := startStalled(t, fileURL(t), "acquire", "-v", "k", "--handle-file", filepath.Join(dir, "handle"))
-	awaitFile(t, dir, "handle")
+	url, file := fileURL(t), filepath.Join(t.TempDir(), "handle")
+	drain := startStalled(t, url, "acquire", "-v", "k", "--ttl", "12", "--handle-file", file)
+	polltest.Until(t, "the grant", func() bool { return isHeld(t, url, "k") })
+	time.Sleep(13 * time.Second)
+
 	if messages, code := drain(); code != exitOK || !strings.Contains(messages, "got ") {
 		t.Errorf("got exit code %d and %q, want 0 and the grant", code, messages)
+	}
+	if code, _ := ask(t, url, "check", "k", "--handle-file", file); code != exitOK {
+		t.Errorf("got exit code %d of pawl check, want 0", code)
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A Queue prints messages in order, and waits only briefly for each. A process that holds a lock
+// A Queue prints messages in order, and waits only briefly for each. A process that runs a command
 // needs one: if the reader of standard error stalls, a blocked write would delay a renewal, the stop
 // of a command, or the release. A nil *Queue prints directly.
 type Queue struct {
