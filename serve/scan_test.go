@@ -171,6 +171,29 @@ func TestTheListCountsTheWaitersOfManyLocksInADistantStore(t *testing.T) {
 	})
 }
 
+// A database may allow the server only a few connections.
+func TestTheListReadsOneKeyAtATimeFromANearbyStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const locks, roundTrip = 20, time.Millisecond
+		store := memory.New(nil)
+		for i := range locks {
+			c := driver.Claim{Key: strconv.Itoa(i), ID: driver.NewIdentity("holder").Next(), Weight: 1, Capacity: 1, TTL: time.Minute}
+			if _, err := store.Acquire(t.Context(), c); err != nil {
+				t.Fatal(err)
+			}
+		}
+		h := newHandler(t, &backendtest.Faulty{Backend: store, Before: func(ctx context.Context, _ backendtest.Op) error {
+			return workers.Sleep(ctx, roundTrip)
+		}}, nil)
+
+		began := time.Now()
+		want(t, 200, h, "GET", "/v1/locks", nil)
+		if got, want := time.Since(began), (1+locks)*roundTrip; got != want {
+			t.Errorf("got a list after %v, want %v: the listing, and then each key in turn", got, want)
+		}
+	})
+}
+
 // viewUntil keeps the scan running, as an open dashboard does.
 func viewUntil(t *testing.T, h *serve.Handler, end time.Time) {
 	t.Helper()
