@@ -4,9 +4,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -56,18 +58,17 @@ func TestAJobThatProcDoesNotListIsStopped(t *testing.T) {
 		missing = `mount -t tmpfs none /proc && exec "$@"`
 		foreign = `exec unshare --fork --pid --kill-child "$@"`
 
-		// The first two leave only TERM to stop the job.
+		// With these flags, only TERM can stop the job.
 		ownGroup  = "--stop-timeout forever --pgroup new k -- "
 		sameGroup = "--stop-timeout forever --pgroup same k -- "
-		killed    = "--stop-timeout 1 "
 	)
 	for _, test := range []struct{ name, sandbox, args string }{
 		{"hidden command", hidepid, ownGroup + "./hidden 600"},
 		{"hidden command in pawl's group", hidepid, sameGroup + "./hidden 600"},
 		{"hidden command beside a listed daemon", hidepid, ownGroup + `sh -c '(setsid sleep 600 &); exec ./hidden 600'`},
 		{"hidden command with a listed child", hidepid, sameGroup + `sh -c 'sleep 600 & exec ./hidden 600'`},
-		{"hidden worker", hidepid, killed + `--pgroup new k -- sh -c './hidden 600; exit'`},
-		{"hidden worker in pawl's group, with a logger", hidepid, killed + `--pgroup same k -- sh -c './hidden 600; exit' > >(cat)`},
+		{"hidden worker", hidepid, ownGroup + `sh -c './hidden 600; exit'`},
+		{"hidden worker in pawl's group, with a logger", hidepid, sameGroup + `sh -c './hidden 600; exit' > >(cat)`},
 		{"no /proc", missing, ownGroup + `sh -c 'sleep 600; exit'`},
 		{"no /proc, with an earlier child", "tail -f /dev/null & " + missing, ownGroup + "sleep 600"},
 		{"/proc of another namespace", foreign, ownGroup + `sh -c 'sleep 600; exit'`},
@@ -94,6 +95,25 @@ func TestAJobThatProcDoesNotListIsStopped(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestAWorkerThatPawlCannotNameIsReportedAndKeepsTheLock(t *testing.T) {
+	t.Parallel()
+	if !hasNamespaces() {
+		t.Skip("needs PID and mount namespaces")
+	}
+	url, dir := fileURL(t), t.TempDir()
+	run := startCommand(t, url, exec.Command("unshare", "--fork", "--pid", "--kill-child", "pawl", "run", "--pgroup", "same", "--leftovers", "kill",
+		"--stop-timeout", "1", "k", "--", "sh", "-c", `until test -e "$1/done"; do sleep 0.1; done &`, "sh", dir))
+	polltest.Until(t, "the report", func() bool { return strings.Contains(run.stderr.String(), "could not be stopped: not listed in /proc") })
+	if !isHeld(t, url, "k") {
+		t.Error("got a free lock while the worker runs")
+	}
+
+	touch(t, dir, "done")
+	if ws := run.wait(); ws != 0 {
+		t.Errorf("got wait status %#x, want 0", ws)
 	}
 }
 

@@ -45,17 +45,27 @@ func listChildren() ([]Process, error) {
 
 	var children []Process
 	for _, thread := range threads {
-		text, err := os.ReadFile("/proc/self/task/" + thread.Name() + "/children") // needs CONFIG_PROC_CHILDREN
+		pids, err := readChildren("/proc/self/task/" + thread.Name())
 		if err != nil {
 			return nil, err
 		}
-		for number := range bytes.FieldsSeq(text) {
-			pid, _ := strconv.Atoi(string(number)) // the kernel writes only numbers
-			p, _ := readStat(pid)                  // a hidden or exited child has no start time
+		for _, pid := range pids {
+			p, _ := readStat(pid) // a hidden or exited child has no start time
 			children = append(children, Process{PID: pid, started: p.started})
 		}
 	}
 	return children, nil
+}
+
+// readChildren returns the children of the thread with the given directory in /proc. It fails on a
+// kernel without CONFIG_PROC_CHILDREN.
+func readChildren(thread string) (pids []int, err error) {
+	text, err := os.ReadFile(thread + "/children")
+	for number := range bytes.FieldsSeq(text) {
+		pid, _ := strconv.Atoi(string(number)) // the kernel writes only numbers
+		pids = append(pids, pid)
+	}
+	return pids, err
 }
 
 // foreignProc reports whether /proc is missing, or has the PIDs of another namespace, as after
