@@ -46,6 +46,7 @@ func TestTheRenewerGetsAPasswordThatCanBeReadOnlyOnce(t *testing.T) {
 		{"file on standard input", `acquire /dev/stdin <password`},
 		{"link to standard input", `ln -s /dev/stdin link; acquire link <password`},
 		{"file on another descriptor", `acquire /dev/fd/3 3<password`},
+		{"link to another descriptor", `ln -s /dev/fd/5 link; acquire link 5<password`},
 		{"descriptor in /proc", `acquire /proc/self/fd/7 7<password`},
 		{"process substitution", `acquire <(echo sesame)`},
 		{"named pipe", `mkfifo pipe; echo sesame >pipe & acquire pipe`},
@@ -64,5 +65,15 @@ func TestTheRenewerGetsAPasswordThatCanBeReadOnlyOnce(t *testing.T) {
 				return strings.Contains(shownBy("redis://:sesame@"+server.Addr, test.name), " is free")
 			})
 		})
+	}
+}
+
+func TestForPIDRejectsACertificateOnStandardInput(t *testing.T) {
+	t.Parallel()
+	certs := testserver.NewCertificates(t)
+	url := "rediss://" + testserver.StartRedis(t, testserver.RedisOptions{TLS: certs, AnyClient: true}).Addr + "?ca=/dev/stdin"
+	run := startCommand(t, url, exec.Command("sh", "-c", `exec pawl acquire k --for-pid $PPID <"$0"`, certs.CA))
+	if ws := run.wait(); ws.ExitStatus() != exitUsage || !strings.Contains(run.stderr.String(), "name a regular file") {
+		t.Errorf("got wait status %#x, want exit status %d and advice", ws, exitUsage)
 	}
 }
