@@ -83,7 +83,8 @@ func suspended() time.Duration {
 	return least
 }
 
-// kernelClock reads a clock by system call. Every Linux that Go supports has both clocks.
+// kernelClock reads the clock with the given ID through clock_gettime. It ignores errors, because
+// every Linux that Go supports has both CLOCK_MONOTONIC and CLOCK_BOOTTIME.
 func kernelClock(id uintptr) time.Duration {
 	var ts syscall.Timespec
 	syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, id, uintptr(unsafe.Pointer(&ts)), 0)

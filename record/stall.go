@@ -12,7 +12,7 @@ import (
 // although nobody else got the lock.
 type stall struct {
 	since          time.Time
-	last           uint64    // the last token
+	last           uint64    // the key's last token
 	otherWriteSeen time.Time // snapshot.otherWriteSeen when the last swap failed
 	repeats        int       // the number of swaps that failed although no other client had written
 }

@@ -16,7 +16,8 @@ func With(ctx context.Context, throw func() uint64) context.Context {
 	return context.WithValue(ctx, key{}, throw)
 }
 
-// N returns a random number from 0 to n-1. It panics if n is not positive.
+// N returns a random number from 0 to n-1, using the source that [With] has put into ctx, if any. It
+// panics if n is not positive.
 func N[Int ~int64](ctx context.Context, n Int) Int {
 	if n <= 0 {
 		panic("dice: n must be positive")
