@@ -1,9 +1,9 @@
 package doctor
 
-// A Check is something that the doctor looks at.
+// A Check describes one of the checks of pawl doctor.
 type Check struct {
-	ID   string // stable, for programs
-	What string // in a few words
+	ID   string // a stable identifier, for scripts
+	What string // a short summary of what is checked
 	Text string // why it matters and what to do
 }
 
@@ -13,7 +13,7 @@ const (
 	probe   = "PROBE"
 )
 
-// Checks returns the checks that all stores have.
+// Checks returns the checks that apply to every store.
 func Checks() []Check {
 	return []Check{
 		{ID: Latency, What: "the store's latency is low enough for the TTL", Text: `

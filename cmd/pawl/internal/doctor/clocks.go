@@ -8,15 +8,16 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
-// A Reading is what a server's clock said, and how long that took to learn. The
-// server read its clock at some moment between the two offsets' request and answer.
+// A Reading is a measurement of the offset between a server's clock and the local clock. The offset is
+// a range, because the server read its clock at an unknown moment between the request and the
+// response.
 type Reading struct {
-	At       time.Time     // when it was asked, with our monotonic clock
-	Low, Off time.Duration // how far its clock is ahead of ours: from low to off
+	At       time.Time     // when the request was sent, with a monotonic clock reading
+	Low, Off time.Duration // the server's clock is ahead of the local clock by at least Low and at most Off
 	Err      error
 }
 
-// ReadClock reads a clock with ask.
+// ReadClock measures the offset of the clock whose time ask returns.
 func ReadClock(ask func() (time.Time, error)) Reading {
 	sent := time.Now()
 	now, err := ask()
@@ -24,7 +25,8 @@ func ReadClock(ask func() (time.Time, error)) Reading {
 	return Reading{sent, now.Sub(answered), now.Sub(sent), err}
 }
 
-// Apart returns how far the clock is from ours at least, negative if behind.
+// Apart returns the smallest offset that is consistent with r. It is negative if the server's clock is
+// behind.
 func (r Reading) Apart() time.Duration {
 	switch {
 	case r.Low > 0:
@@ -35,7 +37,7 @@ func (r Reading) Apart() time.Duration {
 	return 0
 }
 
-// Closer returns the more exact of two readings.
+// Closer returns the more precise of two readings.
 func (r Reading) Closer(o Reading) Reading {
 	otherIsCloser := o.Err == nil && o.Off-o.Low < r.Off-r.Low
 	if r.Err != nil || otherIsCloser {
@@ -44,14 +46,14 @@ func (r Reading) Closer(o Reading) Reading {
 	return r
 }
 
-// Stepped returns by how much the clock has moved at least between two readings,
-// beyond the time that passed between them.
+// Stepped returns a lower bound on how far the server's clock jumped between r and later, negative for
+// a jump backwards. It returns 0 if the readings don't prove a jump.
 func (r Reading) Stepped(later Reading) time.Duration {
-	// Both readings count from our own clock, which may itself have been set: what
-	// counts is how much of our monotonic time went by.
+	// Both offsets are relative to the local wall clock, which may itself have been set in between.
+	// Correct for that by comparing it with the monotonic clock.
 	set := later.At.Round(0).Sub(r.At.Round(0)) - later.At.Sub(r.At)
 	low, high := later.Low-r.Off+set, later.Off-r.Low+set
-	rate := later.At.Sub(r.At) / 100 // clocks may run at rates so unequal
+	rate := later.At.Sub(r.At) / 100 // allow the clocks' rates to differ by 1%
 	switch {
 	case low > rate:
 		return low
@@ -62,12 +64,13 @@ func (r Reading) Stepped(later Reading) time.Duration {
 }
 
 const (
-	MaxOffset  = 500 * time.Millisecond // beyond it a server has no vote in a quorum
-	Questions  = 20                     // to measure the latency with
+	MaxOffset  = 500 * time.Millisecond // a server whose clock is further off gets no vote in a quorum
+	Questions  = 20                     // how many requests are sent to measure the latency
 	BetweenTwo = 5 * time.Millisecond
 )
 
-// Agrees compares the clock of a server with ours.
+// Agrees records the finding for check c: a warning if r shows that the server's clock is more than
+// MaxOffset from the local clock.
 func (e *Exam) Agrees(c string, server string, r Reading) {
 	switch d := r.Apart(); {
 	case d.Abs() > MaxOffset:
@@ -77,7 +80,7 @@ func (e *Exam) Agrees(c string, server string, r Reading) {
 	}
 }
 
-// Timed measures how fast a store answers by its answers to ask.
+// Timed calls ask repeatedly to measure the store's latency, and records the finding.
 func (e *Exam) Timed(ctx context.Context, ask func(context.Context) error) {
 	var times []time.Duration
 	for range Questions {
@@ -91,7 +94,7 @@ func (e *Exam) Timed(ctx context.Context, ask func(context.Context) error) {
 	e.Speed("", times)
 }
 
-// Ahead says on which side a clock is.
+// Ahead returns the words for the direction of the clock offset d: "behind" or "ahead of".
 func Ahead(d time.Duration) string {
 	if d < 0 {
 		return "behind"
@@ -99,7 +102,8 @@ func Ahead(d time.Duration) string {
 	return "ahead of"
 }
 
-// Speed compares how long answers took with the TTL.
+// Speed records the latency finding for a server, by comparing the slowest of its response times with
+// the TTL.
 func (e *Exam) Speed(server string, times []time.Duration) {
 	slices.Sort(times)
 	middle, worst := times[len(times)/2], times[len(times)-1]
@@ -116,7 +120,7 @@ func (e *Exam) Speed(server string, times []time.Duration) {
 	}
 }
 
-// Microseconds writes a duration that may be far below a millisecond.
+// Microseconds formats a duration that may be far below a millisecond.
 func Microseconds(d time.Duration) string {
 	if d < 10*time.Millisecond {
 		return d.Round(10 * time.Microsecond).String()

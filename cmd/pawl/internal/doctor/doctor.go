@@ -30,47 +30,47 @@ type Status string
 // The outcomes.
 const (
 	Pass    Status = "PASS"
-	Warn    Status = "WARN"    // it works, and a fault of the store may cost a lock, or the work of those who wait
-	Fail    Status = "FAIL"    // locks don't work, or get lost though nothing fails
-	Unknown Status = "UNKNOWN" // the store does not permit the question, or could not answer
+	Warn    Status = "WARN"    // locks work, but a store failure may lose a lock or disrupt the waiters' work
+	Fail    Status = "FAIL"    // locks don't work, or can be lost even if nothing fails
+	Unknown Status = "UNKNOWN" // the store denied the query, or could not answer it
 )
 
 // A Finding is what one check found.
 type Finding struct {
 	ID      string   `json:"id"` // stable, see [Checks]
 	Status  Status   `json:"status"`
-	Servers []string `json:"servers,omitempty"` // that it is about, if there are several
+	Servers []string `json:"servers,omitempty"` // the servers that the finding applies to, if the store has several
 	What    string   `json:"what"`
 	Do      string   `json:"do,omitempty"` // the setting to change
 }
 
-// Options say what is asked of the store.
+// Options configure an examination.
 type Options struct {
-	TTL   time.Duration // of the locks that it is to keep
-	Probe bool          // take a lock, renew and release it
+	TTL   time.Duration // the TTL of the locks that the store will keep
+	Probe bool          // also acquire, renew and release a test lock
 
 	// ServerOnly leaves out the standbys of a database, and the file system of SQLite.
 	// They don't count for pawl run --require.
 	ServerOnly bool
 
-	StoreFlags []string // that a suggested command of pawl needs for this store
+	StoreFlags []string // the flags that a suggested pawl command needs to select this store
 
 	// Lookup returns the addresses of a host. If it is nil, the resolver of the system does.
 	Lookup func(context.Context, storeurl.Host) []storeurl.Host
 }
 
-// A Report is all that was found.
+// A Report is the result of an examination.
 type Report struct {
 	Store      string      `json:"store"` // its URL, without user and password
-	Kind       string      `json:"kind"`  // in words
+	Kind       string      `json:"kind"`  // a human-readable description of the kind of store
 	Findings   []Finding   `json:"checks"`
 	Guarantees []Guarantee `json:"guarantees"`
 	Promises   Promises    `json:"promises"`
 
-	Servers int `json:"-"` // how many were examined
+	Servers int `json:"-"` // how many servers were examined
 }
 
-// Where names the servers that f is about, "" if there is one in all.
+// Where names the servers that f applies to. It returns "" if the store has only one server.
 func (r *Report) Where(f Finding) string {
 	if n := len(f.Servers); n > 1 && n == r.Servers {
 		return fmt.Sprintf("all %d servers", n)
@@ -89,7 +89,7 @@ func (r *Report) Failed() int {
 	return n
 }
 
-// An Exam is an examination under way.
+// An Exam is an examination of a store that is in progress.
 type Exam struct {
 	Options
 	URL    *storeurl.URL
@@ -99,8 +99,8 @@ type Exam struct {
 	limit Cell // see [Exam.LimitExclusion]
 }
 
-// Found notes the outcome of c at a server, or "" if the store has only one. Several
-// servers with the same outcome make one finding.
+// Found records the outcome of check c on a server. Pass "" as server if the store has only one.
+// Identical outcomes on several servers are merged into one finding.
 func (e *Exam) Found(c string, s Status, server, do, what string, args ...any) {
 	f := Finding{ID: c, Status: s, What: fmt.Sprintf(what, args...), Do: do}
 	if server != "" {
@@ -115,14 +115,14 @@ func (e *Exam) Found(c string, s Status, server, do, what string, args ...any) {
 	e.Report.Findings = append(e.Report.Findings, f)
 }
 
-// Failed reports whether c has failed somewhere.
+// Failed reports whether check c has failed on any server.
 func (e *Exam) Failed(c string) bool { return e.Has(c, Fail) }
 
-// Has reports whether c had that outcome somewhere.
+// Has reports whether check c had the status s on any server.
 func (e *Exam) Has(c string, s Status) bool {
 	return slices.ContainsFunc(e.Report.Findings, func(f Finding) bool { return f.ID == c && f.Status == s })
 }
 
-// Patience is how long a server may take that is in order; a busy one has several times
-// that.
+// Patience is how long a healthy server may take to respond. Timeouts that allow for a busy server are
+// multiples of it.
 const Patience = time.Second

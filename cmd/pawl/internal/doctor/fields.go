@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// Fields are names and values.
+// Fields maps names to values, such as a server's settings or statistics.
 type Fields map[string]string
 
-// Number returns a field, 0 if it is not there.
+// Number returns the named field as an integer, or 0 if it is missing.
 func (f Fields) Number(name string) int64 {
 	n, _ := strconv.ParseInt(f[name], 10, 64)
 	return n
 }
 
-// Size writes a number of bytes.
+// Size formats a number of bytes with a binary unit.
 func Size(n int64) string {
 	for _, unit := range []string{"B", "KiB", "MiB"} {
 		if n < 10<<10 {
@@ -38,7 +38,7 @@ func ParseFields(text string) Fields {
 	return f
 }
 
-// Span reads a number of units.
+// Span parses s as a whole number of units. It returns 0 if s is invalid, negative or too large.
 func Span(s string, unit time.Duration) time.Duration {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || n < 0 || n > int64(1<<62)/int64(unit) {

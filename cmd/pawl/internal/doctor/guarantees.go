@@ -4,15 +4,15 @@ import (
 	"fmt"
 )
 
-// An Answer says whether something holds.
+// An Answer says whether a guarantee holds.
 type Answer string
 
 // The answers.
 const (
 	Yes    Answer = "yes"
 	No     Answer = "no"
-	Unsure Answer = "unknown" // the store does not tell what it depends on
-	Never  Answer = "-"       // it can't happen here
+	Unsure Answer = "unknown" // the answer depends on something that the store does not reveal
+	Never  Answer = "-"       // the fault can't occur on this store
 )
 
 // A Cell is an answer and its reason.
@@ -21,36 +21,36 @@ type Cell struct {
 	Why    string `json:"why,omitempty"`
 }
 
-// Holds is a yes.
+// Holds returns a cell with the answer Yes.
 func Holds(why string) Cell { return Cell{Yes, why} }
 
-// Breaks is a no.
+// Breaks returns a cell with the answer No.
 func Breaks(why string) Cell { return Cell{No, why} }
 
-// Impossible is for what can't happen.
+// Impossible returns the cell for a fault that can't occur.
 func Impossible(why string) Cell { return Cell{Never, why} }
 
-// A Guarantee is what is left of a lock when something goes wrong.
+// A Guarantee is a row of the report's table: which properties of a lock survive one fault.
 type Guarantee struct {
 	Fault     Fault `json:"fault"`
-	Exclusion Cell  `json:"exclusion"` // no two work at once
-	Fencing   Cell  `json:"fencing"`   // tokens rise, so that a resource which checks them refuses whoever has lost the lock
-	Liveness  Cell  `json:"liveness"`  // the lock can be had again
+	Exclusion Cell  `json:"exclusion"` // no two holders work concurrently
+	Fencing   Cell  `json:"fencing"`   // tokens keep increasing, so a resource that checks them rejects a former holder
+	Liveness  Cell  `json:"liveness"`  // the lock can be acquired again
 }
 
-// A Fault is something that goes wrong.
+// A Fault is a kind of failure that a lock may have to survive.
 type Fault string
 
 // The faults, in the order of the table.
 const (
-	Pause     Fault = "pause"      // a holder is stopped for longer than its lease, and goes on
-	ClockJump Fault = "clock-jump" // the clock of a server is set
-	Restart   Fault = "restart"    // a server dies and comes back with what is on its disk
-	Failover  Fault = "failover"   // a server is gone for good, and another takes its place
+	Pause     Fault = "pause"      // a holder is paused for longer than its lease, and then continues
+	ClockJump Fault = "clock-jump" // a server's clock jumps
+	Restart   Fault = "restart"    // a server crashes, and restarts with the data on its disk
+	Failover  Fault = "failover"   // a server fails permanently, and another replaces it
 	Partition Fault = "partition"  // some clients or servers can't reach the others
 )
 
-// String returns f as the first column of the table has it.
+// String returns the description of f for the table's first column.
 func (f Fault) String() string {
 	switch f {
 	case Pause:
@@ -66,7 +66,8 @@ func (f Fault) String() string {
 	}
 }
 
-// paused is the same for all stores: nobody can tell a process that does not run.
+// paused returns the row for Pause. It is the same for all stores, because none can notify a paused
+// process.
 func paused() Guarantee {
 	return Guarantee{
 		Pause,
@@ -76,7 +77,7 @@ func paused() Guarantee {
 	}
 }
 
-// Promises are what --require can ask for.
+// Promises are the guarantees that --require can ask for.
 type Promises struct {
 	Exclusive Cell `json:"exclusive"`
 	Fencing   Cell `json:"fencing"`
@@ -85,7 +86,7 @@ type Promises struct {
 	Quorum    Cell `json:"quorum"`
 }
 
-// Of returns the promise of that name.
+// Of returns the cell for the guarantee that --require calls name.
 func (p Promises) Of(name string) Cell {
 	switch name {
 	case "exclusive":
@@ -120,9 +121,10 @@ func (c Cell) atMost(limit Cell) Cell {
 // FairOrder explains the promise fair.
 const FairOrder = "FIFO, except for shares that fit together"
 
-// Conclude makes the table. Its first row is that of a pause. The store counts as
-// exclusive and fencing if the other rows say so. Two rows don't count: no store can help
-// a pause, and the operators are responsible for the clocks.
+// Conclude builds the report's table from the row for Pause and the rows in rest, and derives the
+// Promises from it. The store is exclusive, or fencing, if no row says otherwise. For exclusion, two
+// rows are ignored: no store can protect against a pause, and the operators are responsible for the
+// clocks.
 func (e *Exam) Conclude(rest [4]Guarantee, durable, fair, quorum Cell) {
 	table := append([]Guarantee{paused()}, rest[:]...)
 	for i, g := range table {
@@ -141,7 +143,8 @@ func (e *Exam) Conclude(rest [4]Guarantee, durable, fair, quorum Cell) {
 	e.Report.Promises = p
 }
 
-// worse returns what is left of a promise that had been so when f has been looked at.
+// worse combines so, a promise's answer so far, with now, its answer under fault f. It returns the
+// worse of the two.
 func worse(so, now Cell, f Fault) Cell {
 	becomesNo := now.Answer == No && so.Answer != No
 	becomesUnsure := now.Answer == Unsure && so.Answer == Yes

@@ -83,7 +83,7 @@ func (e *Exam) tryAsRival(ctx context.Context, key string) error {
 	defer closeClient()
 	lease, err := client.Mutex(key).TryAcquire(ctx)
 	if err == nil {
-		_ = lease.Release(ctx) // it ends with its TTL otherwise
+		_ = lease.Release(ctx) // if this fails, the lock expires with its TTL
 	}
 	return err
 }

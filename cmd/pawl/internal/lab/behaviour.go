@@ -19,8 +19,9 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 )
 
-// RunClient is a client of a scenario, in a process of its own: it does what args say,
-// which [Play] has given it, until its standard input ends.
+// RunClient runs a scenario's client in a child process. [Play] supplies args: a behaviour, the
+// store's URL and the client's name. It returns when the behaviour is finished or standard input is
+// closed.
 func RunClient(args []string) error {
 	if len(args) != 3 {
 		return errors.New("this command is only for internal use by pawl lab")
@@ -44,7 +45,7 @@ func RunClient(args []string) error {
 	return err
 }
 
-// A puppet is the side of the process.
+// A puppet is a client's state inside the child process. The parent controls it through a [process].
 type puppet struct {
 	ctx  context.Context
 	url  string
@@ -52,7 +53,7 @@ type puppet struct {
 	in   *bufio.Reader
 }
 
-// did tells of a step, and waits to be told to go on.
+// did reports a step to the parent process, and blocks until the parent lets the client continue.
 func (p *puppet) did(kind Kind, token uint64, format string, args ...any) error {
 	if err := json.NewEncoder(os.Stdout).Encode(step{kind, fmt.Sprintf(format, args...), token}); err != nil {
 		return err
@@ -61,16 +62,16 @@ func (p *puppet) did(kind Kind, token uint64, format string, args ...any) error 
 	return err
 }
 
-// The TTL of a client of pawl that is stopped or killed: the others wait for its end.
+// ttl returns the TTL for a pawl client that will be paused or killed. It is short, because the other
+// clients wait for it to expire.
 func (p *puppet) ttl() time.Duration {
 	if strings.HasPrefix(p.url, "etcd:") {
-		return 2 * time.Second // less is not to be had
+		return 2 * time.Second // etcd's minimum
 	}
 	return time.Second
 }
 
-// worksWithPawl does as the manual of pawl says: it looks at its lease right before it
-// writes.
+// worksWithPawl follows pawl's manual: it checks its lease right before it writes.
 func worksWithPawl(p *puppet) error {
 	target, err := open.Parse(p.url)
 	if err != nil {
@@ -89,8 +90,8 @@ func worksWithPawl(p *puppet) error {
 		if err != nil {
 			return err
 		}
-		if good = lease.Check(p.ttl()/4) == nil; !good { // the machine is very busy
-			_ = lease.Release(p.ctx) // it may be lost
+		if good = lease.Check(p.ttl()/4) == nil; !good { // too little of the lease is left, as on a very busy machine
+			_ = lease.Release(p.ctx) // the lease may already be lost
 		}
 	}
 	if err := p.did(Note, 0, "checks its lease: it is valid for at least another %v", p.ttl()/4); err != nil {
@@ -99,7 +100,7 @@ func worksWithPawl(p *puppet) error {
 	return p.did(Note, 0, "resumes, unaware that it was paused")
 }
 
-// acquire waits for the lock, and tells that it has it.
+// acquire waits for the lock, and reports the grant as a step.
 func (p *puppet) acquire(client *pawl.Client) (*pawl.Lease, error) {
 	lease, err := client.Mutex(lockName).Acquire(p.ctx)
 	if err != nil {
@@ -112,7 +113,8 @@ func (p *puppet) redis() *goredis.Client {
 	return goredis.NewClient(&goredis.Options{Addr: strings.TrimPrefix(p.url, "redis://"), DisableIdentity: true})
 }
 
-// locksInSteps takes the lock without a TTL, and does the rest in a second step.
+// locksInSteps returns a behaviour that takes the lock without a TTL, and calls do as a separate,
+// second step. The text rest describes that step.
 func locksInSteps(rest string, do func(context.Context, *goredis.Client) error) func(*puppet) error {
 	return func(p *puppet) error {
 		rdb := p.redis()
@@ -130,8 +132,8 @@ func locksInSteps(rest string, do func(context.Context, *goredis.Client) error) 
 	}
 }
 
-// asksByOverwriting puts its name into the lock and looks whose was there, and then gives
-// it a TTL. GETSET takes the TTL away, whoever held.
+// asksByOverwriting locks with GETSET: it writes its name to the key, reads the previous name, and
+// then sets a TTL. GETSET clears the key's TTL even if another client holds the lock.
 func asksByOverwriting(p *puppet) error {
 	rdb := p.redis()
 	old, err := rdb.Do(p.ctx, "GETSET", key, p.name).Text()

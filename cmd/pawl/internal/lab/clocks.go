@@ -19,8 +19,8 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
-// clockSteps is what becomes of Redlock when the clock of a server is set: Redis has TTLs end
-// by the wall clock.
+// clockSteps returns the scenarios in which the clock of a Redlock server jumps. That matters because
+// Redis expires keys by the wall clock.
 func clockSteps() []Scenario {
 	return []Scenario{
 		{
@@ -34,7 +34,7 @@ func clockSteps() []Scenario {
 	}
 }
 
-// ahead is how far a clock is set: beyond the end of all TTLs.
+// ahead is how far a clock is set forward. It exceeds every TTL.
 const ahead = 2 * long
 
 func jumps(s *stage) {
@@ -72,15 +72,16 @@ func jumpIsNoticed(s *stage) {
 //go:embed clock/shift.c
 var shiftSource []byte
 
-// clocks are what servers go by that are started with their env. Each can be set alone.
+// clocks sets the wall clock of each server separately. A server must be started with the variables
+// that [clocks.env] returns.
 type clocks struct {
 	s       *stage
-	dir     string // has a file for each server, which tells how far it is ahead
-	library string // that is preloaded into the servers; empty if there is none
-	why     error  // there is none
+	dir     string // has one file per server, which holds the offset of its clock
+	library string // the shared library that the servers preload; empty if it is unavailable
+	why     error  // why the library is unavailable
 }
 
-// clocks builds the library, where that can be done.
+// clocks compiles the library that shifts a server's clock. If it can't, the result records why.
 func (s *stage) clocks() *clocks {
 	dir, err := os.MkdirTemp("", "pawl-lab-")
 	s.must("create a directory", err)
@@ -93,18 +94,18 @@ func (s *stage) clocks() *clocks {
 	const library = "shift.so"
 	build := exec.CommandContext(s.ctx, "cc", "-shared", "-fPIC", "-O2", "-x", "c", "-o", filepath.Join(dir, library), "-")
 	build.Stdin = bytes.NewReader(shiftSource)
-	build.Env = append(os.Environ(), "TMPDIR="+dir) // if the build is killed, its files are removed with the rest
+	build.Env = append(os.Environ(), "TMPDIR="+dir) // if the compiler is killed, its temporary files are removed with dir
 	build.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	build.Cancel = func() error { return syscall.Kill(-build.Process.Pid, syscall.SIGKILL) } // it works through others
+	build.Cancel = func() error { return syscall.Kill(-build.Process.Pid, syscall.SIGKILL) } // kill the process group, because cc starts child processes
 	if out, err := build.CombinedOutput(); err != nil {
 		c.why = errors.New(strings.TrimSpace(err.Error() + " " + string(out)))
 		return c
 	}
-	c.library = filepath.Join("..", filepath.Base(dir), library) // from where servers run: a space in the whole path would end it
+	c.library = filepath.Join("..", filepath.Base(dir), library) // relative to a server's directory, because LD_PRELOAD would split an absolute path at a space
 	return c
 }
 
-// env returns what the environment of a server needs.
+// env returns the environment variables that make the named server use the adjustable clock.
 func (c *clocks) env(name string) []string {
 	if c == nil || c.library == "" {
 		return nil
@@ -113,8 +114,8 @@ func (c *clocks) env(name string) []string {
 	return []string{"LD_PRELOAD=" + c.library, "PAWL_LAB_CLOCK=" + c.file(name)}
 }
 
-// try does without the library if the server r does: there are systems that run nothing from a
-// directory for temporary files, and servers that are linked statically.
+// try tests whether the library shifts the clock of r, and stops using the library if not. Some
+// systems don't execute files from the temporary directory, and some servers are statically linked.
 func (c *clocks) try(r *server) {
 	if c == nil || c.library == "" {
 		return
@@ -126,7 +127,7 @@ func (c *clocks) try(r *server) {
 	c.put(r.name, 0)
 }
 
-// lead returns how far the clock of a server is ahead.
+// lead returns how far the clock of r is ahead of this process's clock.
 func (c *clocks) lead(r *server) time.Duration {
 	now, err := r.rdb.Time(c.s.ctx).Result()
 	c.s.must("ask "+r.name+" for the time", err)
@@ -136,15 +137,15 @@ func (c *clocks) lead(r *server) time.Duration {
 func (c *clocks) file(name string) string { return filepath.Join(c.dir, name) }
 
 func (c *clocks) put(name string, lead time.Duration) {
-	f, err := os.OpenFile(c.file(name), os.O_CREATE|os.O_WRONLY, 0o600) // it must not be empty for a moment
+	f, err := os.OpenFile(c.file(name), os.O_CREATE|os.O_WRONLY, 0o600) // no O_TRUNC, because the server must never read an empty file
 	c.s.must("set the clock of "+name, err)
 	defer f.Close()
 	_, err = f.Write(binary.NativeEndian.AppendUint64(nil, uint64(lead)))
 	c.s.must("set the clock of "+name, err)
 }
 
-// set sets the clock of a server forward. Without a library it has the lock end there,
-// which is what the clock would do.
+// set moves the clock of r forward. Without the library, it expires the lock on r instead, which is
+// the effect that the jump would have.
 func (c *clocks) set(r *server) {
 	if c.library == "" {
 		c.s.must("expire the lock on "+r.name, r.rdb.Expire(c.s.ctx, key, 0).Err())

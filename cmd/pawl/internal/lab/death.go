@@ -2,7 +2,7 @@
 
 package lab
 
-// deaths is what a client leaves behind that dies.
+// deaths returns the scenarios in which a client dies.
 func deaths() []Scenario {
 	return []Scenario{
 		{
@@ -24,7 +24,8 @@ func deaths() []Scenario {
 	}
 }
 
-// diesHolding returns a script in which A, who has the lock by hand, is killed there.
+// diesHolding returns a script in which client A takes the lock with plain Redis commands and is then
+// killed. The text where describes that moment.
 func diesHolding(behaviour, where string) func(*stage) {
 	return func(s *stage) {
 		store := s.redis("redis")

@@ -9,8 +9,8 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 )
 
-// A diy is a client that locks by hand, as many programs do: with plain commands of
-// Redis, and no idea of when its lock ends.
+// A diy is a do-it-yourself client. Like many programs, it locks with plain Redis commands, and does
+// not track when its lock expires.
 type diy struct {
 	s        *stage
 	name     string
@@ -19,7 +19,7 @@ type diy struct {
 	trouble  Trouble
 }
 
-// diy adds a client that locks by hand on r.
+// diy adds a do-it-yourself client that locks on r.
 func (r *server) diy(name string) *diy {
 	c := &diy{s: r.s, name: name, rdb: r.s.connect(r.addr)}
 	r.s.join(c)
@@ -31,7 +31,7 @@ func (c *diy) stand() ActorState {
 	return ActorState{Name: c.name, Role: Client, Believes: c.believes, Trouble: c.trouble}
 }
 
-// lock takes the lock as the manual says, SET NX PX.
+// lock takes the lock with SET NX PX, as the Redis manual recommends.
 func (c *diy) lock(ttl time.Duration) {
 	ok, err := c.rdb.SetNX(c.s.ctx, key, c.name, ttl).Result()
 	c.s.must(c.name+" takes the lock", err)
@@ -43,15 +43,15 @@ func (c *diy) lock(ttl time.Duration) {
 	c.s.record(c.name, Granted, "sends SET %s %s NX PX %d: OK, it has the lock", key, c.name, ttl.Milliseconds())
 }
 
-// unlock deletes the lock without a look at whose it is.
+// unlock deletes the lock without checking who holds it.
 func (c *diy) unlock() {
 	c.s.must(c.name+" deletes the lock", c.rdb.Del(c.s.ctx, key).Err())
 	c.believes = false
 	c.s.record(c.name, Released, "is done, and sends DEL %s", key)
 }
 
-// lockMost takes the lock on a majority of three servers, as Redlock does. Nodes are those
-// that it can reach.
+// lockMost tries to lock a majority of three servers, as Redlock does. Pass only the nodes that the
+// client can reach.
 func (c *diy) lockMost(nodes ...*server) {
 	var got []string
 	for _, n := range nodes {

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// etcd starts a cluster of one member.
+// etcd starts a single-member etcd cluster.
 func (s *stage) etcd() place {
 	path := s.installed("etcd")
 	ports := s.ports(2)
@@ -24,7 +24,7 @@ func (s *stage) etcd() place {
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "lab=" + peer,
 	}
 	if runtime.GOARCH != "amd64" {
-		p.env = []string{"ETCD_UNSUPPORTED_ARCH=" + runtime.GOARCH} // 3.4 asks for it
+		p.env = []string{"ETCD_UNSUPPORTED_ARCH=" + runtime.GOARCH} // etcd 3.4 does not start without it
 	}
 	s.must("start etcd", p.start())
 	web := http.Client{Timeout: 2 * time.Second}
@@ -35,7 +35,7 @@ func (s *stage) etcd() place {
 			return ""
 		}
 		defer resp.Body.Close()
-		body, _ := io.ReadAll(resp.Body) // as much as there is
+		body, _ := io.ReadAll(resp.Body) // a partial body will do
 		return string(body)
 	}
 	s.until("etcd is healthy", func() bool {

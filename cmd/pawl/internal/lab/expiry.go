@@ -12,7 +12,7 @@ import (
 // long is the TTL of a lock that is not meant to expire in its scenario.
 const long = time.Minute
 
-// expiry is what comes of a lock that ends by itself while its holder works.
+// expiry returns the scenarios in which a lock expires while its holder is still working.
 func expiry() []Scenario {
 	return []Scenario{
 		{

@@ -11,7 +11,7 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// failovers is what becomes of a lock whose master dies.
+// failovers returns the scenarios in which the Redis master dies.
 func failovers() []Scenario {
 	return []Scenario{
 		{
@@ -51,7 +51,8 @@ func failover(s *stage) {
 	a.learn()
 }
 
-// overtaken has b work while a, who has read the balance, still believes that it holds.
+// overtaken plays a lost update. Client a reads the balance, and happens runs. Then b acquires the
+// lock and writes. Finally a, which still believes that it holds the lock, writes too.
 func overtaken(a, b *client, account *account, happens func()) {
 	read := account.read(a.name, "")
 	happens()

@@ -16,8 +16,8 @@ import (
 	"github.com/pawlock/pawl/sqlstore"
 )
 
-// pausedHeld is what package sqlstore makes of a late write: the lock and the balance are in
-// one database, and the transaction that writes asks for the lock.
+// pausedHeld shows how package sqlstore rejects a late write. The lock and the balance are in the same
+// database, and the writing transaction checks that the lock is still held.
 func pausedHeld(s *stage) {
 	file := filepath.Join(s.directory(), "lab.db")
 	store := s.inspectedStore("sqlite", "sqlite://"+file)
@@ -30,11 +30,11 @@ func pausedHeld(s *stage) {
 	a, b := s.process("A", "held", store.url()), s.client("B", store.backend(), long)
 	s.join(&ledger{s, db})
 
-	for a.next().Kind == Granted { // again if it has lost it before it looks
+	for a.next().Kind == Granted { // A acquires again if it lost the lock before it checked its lease
 		a.goOn()
 	}
 	a.stop("as in a long garbage collection, or on a suspended machine")
-	a.goOn() // as soon as it is awake
+	a.goOn() // A reads this as soon as it is resumed
 	s.until("the lock expires", store.free)
 	s.record("sqlite", Note, "frees the lock because its TTL has expired")
 	b.acquire()
@@ -46,7 +46,7 @@ func pausedHeld(s *stage) {
 	a.next()
 }
 
-// A ledger is an account in the database that has the lock.
+// A ledger is an account that is stored in the same database as the lock.
 type ledger struct {
 	s  *stage
 	db *sql.DB
@@ -73,7 +73,7 @@ func balance(ctx context.Context, db *sql.DB) (now int, err error) {
 	return now, err
 }
 
-// deposit writes the new balance, if the database says that the lease still has the lock.
+// deposit writes sum as the new balance, if the database confirms that lease still holds the lock.
 func deposit(ctx context.Context, db *sql.DB, lease sqlstore.Lease, sum int) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
@@ -89,14 +89,14 @@ func deposit(ctx context.Context, db *sql.DB, lease sqlstore.Lease, sum int) err
 	return tx.Commit()
 }
 
-// writesWithHeld is a client that keeps its lock beside its data.
+// writesWithHeld is the behaviour of a client that keeps its lock in the same database as its data.
 func writesWithHeld(p *puppet) error {
 	db, err := openLedger(p.url)
 	if err != nil {
 		return err
 	}
-	// The transaction has the only connection. So no renewal is under way when the process is
-	// stopped: it would keep the file locked, and B waiting.
+	// Allow one connection, which the transaction occupies, so that no renewal is in flight when the
+	// process is paused. A paused renewal would keep the SQLite file locked, and block B.
 	db.SetMaxOpenConns(1)
 	client, err := pawl.New(sqlstore.New(db, sqlstore.SQLite), &pawl.Options{TTL: p.ttl(), Label: p.name})
 	if err != nil {
@@ -124,7 +124,8 @@ func writesWithHeld(p *puppet) error {
 	}
 }
 
-// A lookingLease tells when Held has looked at the clock, and before it asks the database.
+// A lookingLease reports a step after sqlstore.Held has checked the lease against the clock and before
+// it queries the database, so that the scenario can pause the process there.
 type lookingLease struct {
 	*pawl.Lease
 	p    *puppet

@@ -4,7 +4,7 @@ package lab
 
 import "encoding/json"
 
-// MarshalJSON implements json.Marshaler: times are in milliseconds.
+// MarshalJSON implements json.Marshaler. It encodes At in milliseconds.
 func (e Event) MarshalJSON() ([]byte, error) {
 	type fields Event
 	return json.Marshal(struct {

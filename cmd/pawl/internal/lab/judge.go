@@ -8,28 +8,28 @@ import (
 	"strings"
 )
 
-// An Anomaly is something that a lock ought not to let happen, or the price that is
-// paid for that.
+// An Anomaly is an outcome that a lock should prevent, or the cost of preventing one.
 type Anomaly string
 
 // The anomalies.
 const (
 	TwoHolders   Anomaly = "two-holders"   // two clients believe at the same time that they hold the lock
-	LostUpdate   Anomaly = "lost-update"   // the resource takes a write from a hold before the last one that wrote
-	StaleRefused Anomaly = "stale-refused" // the resource refuses such a write
-	WrongRelease Anomaly = "wrong-release" // a client frees the lock that another holds
+	LostUpdate   Anomaly = "lost-update"   // the resource accepts a write from an earlier holder after a later holder has written
+	StaleRefused Anomaly = "stale-refused" // the resource rejects such a stale write
+	WrongRelease Anomaly = "wrong-release" // a client releases a lock that another client holds
 	HeldForEver  Anomaly = "held-for-ever" // a dead client holds the lock, which has no TTL
-	Unavailable  Anomaly = "unavailable"   // the store refuses to grant a lock that nobody is seen to hold
+	Unavailable  Anomaly = "unavailable"   // the store refuses to grant a lock that has no visible holder
 )
 
-// An Observation is an anomaly that was seen, and where.
+// An Observation is an anomaly that occurred, and the event at which it did.
 type Observation struct {
 	Anomaly Anomaly `json:"anomaly"`
-	Event   int     `json:"event"` // with which it shows, counted from 0
+	Event   int     `json:"event"` // index into Report.Events
 	Text    string  `json:"text"`
 }
 
-// judge finds the anomalies in a record, each once. It knows nothing of the scenario.
+// judge returns the anomalies in events, each at most once. It does not know which scenario was
+// played.
 func judge(events []Event) []Observation {
 	found := []Observation{}
 	for _, look := range []func([]Event) Observation{twoHolders, lateWrite(Wrote), lateWrite(Fenced), wrongRelease, heldForEver, unavailable} {
@@ -70,12 +70,12 @@ func believers(e Event) []string {
 	return names
 }
 
-// lateWrite looks for a write of this kind by a client whose hold is older than that of
-// one who has written before.
+// lateWrite returns a detector for a stale write: an event of the given kind by a client that was
+// granted the lock before another client that has already written.
 func lateWrite(kind Kind) func([]Event) Observation {
 	return func(events []Event) Observation {
-		hold := map[string]int{} // the last one of each client, in the order of grants
-		newest, by := 0, ""      // hold that has written
+		hold := map[string]int{} // each client's latest hold, numbered in the order of the grants
+		newest, by := 0, ""      // the newest hold that has written, and its client
 		for i, e := range events {
 			switch {
 			case e.Kind == Granted:

@@ -16,22 +16,22 @@ import (
 	"time"
 )
 
-// A Scenario is something that happens to a lock.
+// A Scenario is a scripted failure that a lock is exposed to.
 type Scenario struct {
-	Name      string    `json:"name"`      // short, and stays as it is
-	Title     string    `json:"title"`     // the event, in one line
+	Name      string    `json:"name"`      // a short, stable identifier
+	Title     string    `json:"title"`     // a one-line description
 	Store     string    `json:"store"`     // the kind of store that it needs
 	Guarantee string    `json:"guarantee"` // that it shows, a heading of docs/reference/guarantees.md
-	Predicted []Anomaly `json:"predicted"` // the anomalies that are expected; none if the lock holds
+	Predicted []Anomaly `json:"predicted"` // the expected anomalies; empty if nothing should go wrong
 
 	play func(*stage)
 }
 
-// Scenarios returns all there are, in the order in which they are best read.
+// Scenarios returns all scenarios, in the recommended reading order.
 func Scenarios() []Scenario {
 	all := slices.Concat(expiry(), releases(), deaths(), failovers(), majorities(), clockSteps(), pauses())
 	for i := range all {
-		all[i].Predicted = append([]Anomaly{}, all[i].Predicted...) // none is a list, too
+		all[i].Predicted = append([]Anomaly{}, all[i].Predicted...) // not nil, so that JSON has [] instead of null
 	}
 	return all
 }
@@ -46,18 +46,17 @@ func Find(name string) (Scenario, bool) {
 	return all[i], true
 }
 
-// A Report tells how a scenario went.
+// A Report is the outcome of playing a scenario.
 type Report struct {
 	Scenario
 	Servers  []string      `json:"servers"`           // the servers it was played on
 	Skipped  string        `json:"skipped,omitempty"` // why it was not played; empty if it was
-	Failure  string        `json:"failure,omitempty"` // why it did not reach its end; empty if it did
+	Failure  string        `json:"failure,omitempty"` // why it did not finish; empty if it did
 	Events   []Event       `json:"events"`
 	Observed []Observation `json:"observed"`
 }
 
-// AsPredicted reports whether the scenario was played to its end and what went wrong
-// is what was predicted, no less and no more.
+// AsPredicted reports whether the scenario finished, and showed exactly the predicted anomalies.
 func (r Report) AsPredicted() bool {
 	if r.Skipped != "" || r.Failure != "" {
 		return false
@@ -69,23 +68,22 @@ func (r Report) AsPredicted() bool {
 	return slices.Equal(slices.Sorted(slices.Values(r.Predicted)), slices.Sorted(slices.Values(observed)))
 }
 
-// patience is how long a scenario may take in all. On a machine with nothing else to do
-// none needs a tenth of it.
+// patience is the timeout for a whole scenario. On an idle machine, none needs a tenth of it.
 const patience = 90 * time.Second
 
-// Options say how a scenario is played.
+// Options configure [Play].
 type Options struct {
-	// Client is the command line of a process that calls [RunClient] with the words
-	// that are added to it: a client that can be stopped and killed.
+	// Client is the command line of a program that passes any further arguments to [RunClient]. Play
+	// starts it for each client that must be paused or killed.
 	Client []string
 
-	// Over is called at the end of the scenario, when its servers are still there. May
-	// be nil.
+	// Over is called when the scenario has finished, while its servers are still running. It may be
+	// nil.
 	Over func(Report)
 }
 
-// Play plays s, and ends all that it has started before it returns. It stops early when
-// ctx is done, which is a failure.
+// Play plays s, and stops everything that it has started before it returns. If ctx is done first, it
+// stops early and reports a failure.
 func Play(ctx context.Context, s Scenario, o Options) Report {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

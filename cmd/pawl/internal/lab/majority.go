@@ -11,8 +11,7 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// majorities is what becomes of a lock that a majority of servers keeps, Redlock, when
-// one of them forgets.
+// majorities returns the scenarios in which one of the servers of a Redlock loses its data.
 func majorities() []Scenario {
 	return []Scenario{
 		{
@@ -28,8 +27,8 @@ func majorities() []Scenario {
 	}
 }
 
-// servers starts three Redis servers that know nothing of each other, and go by these
-// clocks: nil are the real ones.
+// servers starts three independent Redis servers that use the clocks c. If c is nil, they use the real
+// clock.
 func (s *stage) servers(c *clocks) []*server {
 	var nodes []*server
 	for i := range 3 {
@@ -40,8 +39,8 @@ func (s *stage) servers(c *clocks) []*server {
 	return nodes
 }
 
-// majority adds a client of pawl that has the lock when most of the nodes say so, and
-// returns its wires to them.
+// majority adds a pawl client that uses Redlock on nodes. It also returns the client's wire to each
+// node.
 func (s *stage) majority(name string, nodes []*server, q *redis.Quarantine) (*client, []*wire) {
 	var seats []quorum.Node
 	var wires []*wire
@@ -78,7 +77,7 @@ func forgets(s *stage, q *redis.Quarantine) {
 	s.record("n2", Note, "dies, and restarts without its data")
 	if q != nil {
 		b.attempt(pawl.ErrHeld)
-		a.learn() // n1 alone is no majority
+		a.learn() // only n1 still has A's lock, which is not a majority
 		b.attempt()
 		b.work(account, 5)
 		return

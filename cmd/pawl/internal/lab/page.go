@@ -13,7 +13,7 @@ import (
 //go:embed page.css
 var style string
 
-// Page writes reports as one HTML page that needs nothing else.
+// Page writes reports as one self-contained HTML page.
 func Page(w io.Writer, reports []Report) error {
 	var p page
 	p.WriteString(`<!doctype html>

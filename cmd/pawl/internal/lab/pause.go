@@ -6,8 +6,8 @@ import (
 	"github.com/pawlock/pawl/fence"
 )
 
-// pauses is what no lock can keep from happening: a holder that is stopped right after it
-// has looked at its lease.
+// pauses returns the scenarios in which the holder is paused right after it has checked its lease. No
+// lock can prevent that.
 func pauses() []Scenario {
 	return []Scenario{
 		{
@@ -38,12 +38,12 @@ func paused(s *stage, store place, guard *fence.Memory) {
 	account := s.account(guard)
 
 	read := 0
-	for a.next().Kind == Granted { // again if it has lost it before it looks
+	for a.next().Kind == Granted { // A acquires again if it lost the lock before it checked its lease
 		read = account.read("A", "")
 		a.goOn()
 	}
 	a.stop("as in a long garbage collection, or on a suspended machine")
-	a.goOn() // as soon as it is awake
+	a.goOn() // A reads this as soon as it is resumed
 	s.until("the lock expires", store.free)
 	s.record(store.stand().Name, Note, "frees the lock because its TTL has expired")
 	b.acquire()

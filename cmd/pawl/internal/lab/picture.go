@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// A picture is the timeline of a report, drawn: a lane for each of those who take part, and
-// a column for each event. Columns are equally wide, since much happens at once; where time
-// passes between two, there is a gap that says how much.
+// A picture is the layout of a report's timeline, with a lane for each participant and a column for
+// each event. All columns have the same width, because many events are almost simultaneous. A longer
+// interval between two events is drawn as a gap, labelled with its duration.
 type picture struct {
 	Width, Height int
 	Columns       []column
@@ -17,29 +17,29 @@ type picture struct {
 	Lanes         []row
 	Bars          []bar
 	Arrows        []arrow
-	Dangers       []bar // while two believe that they hold
+	Dangers       []bar // the intervals in which several clients believe that they hold the lock
 
-	end int // of what lasts to the end
+	end int // the x coordinate at which bars stop that last until the scenario ends
 }
 
-// Measures in pixels.
+// Dimensions in pixels.
 const (
 	pageWide = 1130 // fits on a normal screen
-	margin   = 88   // left of the first column: the names
-	least    = 76   // of a column, beyond which a page is scrolled
+	margin   = 88   // space for the lanes' names, left of the first column
+	least    = 76   // minimum column width; if the columns don't fit, the page scrolls
 	most     = 112
-	gapWide  = 64 // more, where time passes
-	top      = 46 // above the lanes: numbers and times
+	gapWide  = 64 // extra width for a gap
+	top      = 46 // space for event numbers and times, above the lanes
 	rowHigh  = 46
 	barHigh  = 24
 )
 
-// longGap is what is told as time that passes.
+// longGap is the shortest interval between two events that is drawn as a gap.
 const longGap = 100 * time.Millisecond
 
 type column struct {
 	X, Number int
-	Time      string // empty if it is that of the column before
+	Time      string // empty if it equals the previous column's time
 	Event     Event
 }
 
@@ -48,28 +48,28 @@ type gap struct {
 	Text string
 }
 
-// A row is where a lane is drawn.
+// A row is the position and label of a lane.
 type row struct {
 	Y    int
 	Name string
 	Role Role
 }
 
-// A bar is something that lasts.
+// A bar is a rectangle that shows how long a state lasts.
 type bar struct {
 	X, Y, Wide, High int
 	Class            string
 	Text             string
 }
 
-// An arrow goes from who does something down to whom it is done to.
+// An arrow points from the participant that acts down to the target of the action.
 type arrow struct {
-	X, From, To int // To is 0 if it is done to nobody
+	X, From, To int // To is 0 if the action has no target
 	Refused     bool
 	Class       string
 }
 
-// draw returns the picture of r, nil if nothing happened.
+// draw returns the picture of r, or nil if r has no events.
 func (r Report) draw() *picture {
 	if len(r.Events) == 0 {
 		return nil
@@ -111,12 +111,13 @@ func (r Report) draw() *picture {
 	return p
 }
 
-// passed returns the time between an event and the one before.
+// passed returns the time between an event and the previous one.
 func (r Report) passed(event int) time.Duration {
 	return r.Events[event].At - r.Events[max(0, event-1)].At
 }
 
-// marked returns the anomaly that shows with an event, empty if none does.
+// marked returns the anomaly that was observed at an event, or "" if there is none. It ignores
+// TwoHolders, which dangers draws.
 func (r Report) marked(event int) Anomaly {
 	for _, o := range r.Observed {
 		if o.Event == event && o.Anomaly != TwoHolders {
@@ -126,7 +127,8 @@ func (r Report) marked(event int) Anomaly {
 	return ""
 }
 
-// lane draws how the one in lane i stood, as long as it stood so.
+// lane draws the bars of lane i: one for each run of events during which the participant's state is
+// unchanged.
 func (p *picture) lane(i int, r Report) {
 	for from := 0; from < len(p.Columns); {
 		stand, to := p.Columns[from].Event.All[i], from+1
@@ -148,7 +150,8 @@ func (p *picture) lane(i int, r Report) {
 	}
 }
 
-// look returns how one is drawn who stands so: the class of its bar, and what is in it.
+// look returns the CSS class and the label of the bar for state s. The class is empty if s needs no
+// bar.
 func look(s ActorState) (class, text string) {
 	switch {
 	case s.Role == Resource:
@@ -169,7 +172,7 @@ func look(s ActorState) (class, text string) {
 	return "", ""
 }
 
-// dangers draws when more than one believe that they hold.
+// dangers marks the intervals in which more than one client believes that it holds the lock.
 func (p *picture) dangers() {
 	clients := 0
 	for _, l := range p.Lanes {
@@ -194,7 +197,7 @@ func (p *picture) dangers() {
 	}
 }
 
-// arrow draws who did what is told in c, and to whom: to the resource, or to the stores.
+// arrow draws the event in column c as an arrow from its actor to the resource or to a store.
 func (p *picture) arrow(c column, a Anomaly) {
 	kind := c.Event.Kind
 	drawn := arrow{X: c.X, Refused: kind == Held || kind == Refused || kind == Fenced, Class: string(kind) + " " + string(a)}
@@ -213,7 +216,7 @@ func (p *picture) arrow(c column, a Anomaly) {
 		case l.Role == Store && stand.Trouble == Fine:
 			grants := kind == Granted && stand.Holder == c.Event.Who
 			did := stand != before[i] || grants
-			if did || !changed { // the last store that it has changed, or else the last one
+			if did || !changed { // point at the last store that the event changed, or else at the last store
 				drawn.To = l.Y - barHigh/2
 			}
 			changed = changed || did

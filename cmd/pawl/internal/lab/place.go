@@ -10,15 +10,15 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A place is a store that has the lock, for scenarios to which it does not matter which.
+// A place is the store that keeps the lock, in scenarios that work with any kind of store.
 type place interface {
 	lane
 	url() string
-	backend() driver.Backend // over connections of its own
+	backend() driver.Backend // each call opens new connections
 	free() bool
 }
 
-// anyPlace returns a Redis server, or a directory where none is installed.
+// anyPlace starts a Redis server, or falls back to the file store if Redis is not installed.
 func (s *stage) anyPlace() place {
 	for _, name := range redisServers {
 		if _, err := exec.LookPath(name); err == nil {
@@ -30,7 +30,7 @@ func (s *stage) anyPlace() place {
 	return s.inspectedStore("file", "file://"+dir)
 }
 
-// directory makes a directory that is removed at the end.
+// directory creates a temporary directory that is removed when the scenario ends.
 func (s *stage) directory() string {
 	dir, err := os.MkdirTemp("", "pawl-lab-")
 	s.must("create a directory", err)
@@ -38,7 +38,7 @@ func (s *stage) directory() string {
 	return dir
 }
 
-// A inspectedStore is a store of which pawl tells who has the lock.
+// An inspectedStore is a store whose holder the lab looks up through pawl's backend.
 type inspectedStore struct {
 	s       *stage
 	name    string
@@ -57,7 +57,7 @@ func (f *inspectedStore) url() string { return f.address }
 
 func (f *inspectedStore) backend() driver.Backend { return f.s.open(f.address) }
 
-// open returns the backend of a URL, for as long as the scenario lasts.
+// open opens the backend for url, and closes it when the scenario ends.
 func (s *stage) open(url string) driver.Backend {
 	target, err := open.Parse(url)
 	s.must("open "+url, err)

@@ -11,8 +11,8 @@ import (
 	"github.com/pawlock/pawl"
 )
 
-// A process is a client that runs by itself, so that it can be stopped and killed at any
-// point. After each step it tells what it has done, and waits to be told to go on.
+// A process is a client that runs as a child process, so that it can be paused or killed at any point.
+// After each step, the child reports what it did, and waits for [process.goOn].
 type process struct {
 	*program
 	s        *stage
@@ -24,15 +24,14 @@ type process struct {
 	trouble  Trouble
 }
 
-// A step is what a process has done.
+// A step is a child process's report of one action.
 type step struct {
 	Kind  Kind   `json:"kind"`
 	Text  string `json:"text"`
 	Token uint64 `json:"token,omitempty"`
 }
 
-// process adds a client that does what the named behaviour says, with the lock in the
-// store of url.
+// process adds a client that runs the named behaviour in a child process, against the store at url.
 func (s *stage) process(name, behaviour, url string) *process {
 	if len(s.options.Client) == 0 {
 		panic(skipped{"needs a separate process for the client"})
@@ -49,7 +48,7 @@ func (s *stage) process(name, behaviour, url string) *process {
 	return c
 }
 
-// begin starts the client, if it has not been.
+// begin starts the child process, unless it was already started.
 func (c *process) begin() {
 	if c.cmd != nil || c.trouble == Dead {
 		return
@@ -60,12 +59,12 @@ func (c *process) begin() {
 	c.s.must("start "+c.name, err)
 }
 
-// stand implements lane. A process that is stopped still believes the same as before.
+// stand implements lane. A paused process keeps its belief that it holds the lock.
 func (c *process) stand() ActorState {
 	return ActorState{Name: c.name, Role: Client, Believes: c.believes, Trouble: c.trouble}
 }
 
-// next waits for the next step, and writes it down. The first one starts the client.
+// next waits for the child's next step, and records it. The first call starts the child.
 func (c *process) next() step {
 	c.begin()
 	var done step
@@ -83,27 +82,27 @@ func (c *process) next() step {
 	return done
 }
 
-// goOn tells it to go on.
+// goOn lets the child continue to its next step.
 func (c *process) goOn() {
 	_, err := fmt.Fprintln(c.to)
 	c.s.must(c.name+" continues", err)
 }
 
-// crash kills the client, which believes nothing any more.
+// crash kills the child. A dead client no longer counts as believing that it holds the lock.
 func (c *process) crash(where string) {
 	c.kill()
 	c.believes, c.trouble = false, Dead
 	c.s.record(c.name, Note, "is killed %s", where)
 }
 
-// stop stops the client, which believes what it did.
+// stop pauses the child with SIGSTOP. If it believed that it held the lock, it still does.
 func (c *process) stop(why string) {
 	c.s.must("stop "+c.name, c.freeze())
 	c.trouble = Frozen
 	c.s.record(c.name, Note, "is paused, %s", why)
 }
 
-// wake lets it go on after stop.
+// wake resumes the child after stop.
 func (c *process) wake() {
 	c.trouble = Fine
 	c.s.must("wake "+c.name, c.thaw())

@@ -16,29 +16,27 @@ import (
 	"syscall"
 )
 
-// A program is a process that runs for a scenario, a server mostly, with a directory of
-// its own.
+// A program is a child process of a scenario, usually a server. It has its own working directory.
 type program struct {
 	path    string
 	args    []string
-	env     []string // besides that of this process
+	env     []string // added to this process's environment
 	dir     string
-	in, out *os.File // its ends of pipes; nil: nothing to read, and out goes to the log
+	in, out *os.File // the child's ends of its stdin and stdout pipes; if nil, it has no input and writes to the log
 
 	cmd   *exec.Cmd
-	ended chan struct{} // closed once cmd has
+	ended chan struct{} // closed when cmd has exited
 }
 
-// program prepares a process, whose files go to a directory that is removed with
-// it at the end.
+// program prepares a child process without starting it. When the scenario ends, the process is killed
+// and its directory is removed.
 func (s *stage) program(path string, args ...string) *program {
 	p := &program{path: path, args: args, dir: s.directory()}
 	s.atEnd(p.kill)
 	return p
 }
 
-// installed returns the first of the programs that is there, and skips the scenario
-// if none is.
+// installed returns the path of the first of names that is in PATH. If none is, it skips the scenario.
 func (s *stage) installed(names ...string) string {
 	for _, name := range names {
 		if path, err := exec.LookPath(name); err == nil {
@@ -48,8 +46,8 @@ func (s *stage) installed(names ...string) string {
 	panic(skipped{"needs " + strings.Join(names, " or ") + ", which is not installed"})
 }
 
-// start starts the process, or starts it again after its end. The kernel kills it if
-// this one dies.
+// start starts the process, or restarts it after it has exited. On Linux, the kernel kills it if pawl
+// dies.
 func (p *program) start() error {
 	log, err := os.OpenFile(p.log(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -64,13 +62,13 @@ func (p *program) start() error {
 	}
 	started, ended := make(chan error), make(chan struct{})
 	go func() {
-		// The kernel takes the end of the thread for that of the process.
+		// Linux sends Pdeathsig when the thread that started the child exits, so keep this thread alive.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := cmd.Start()
 		started <- err
 		if err == nil {
-			_ = cmd.Wait() // that it was killed
+			_ = cmd.Wait() // the exit status does not matter: the child is normally killed
 			close(ended)
 		}
 	}()
@@ -81,17 +79,17 @@ func (p *program) start() error {
 	return nil
 }
 
-// kill ends the process at once, as a crash does.
+// kill kills the process with SIGKILL, to simulate a crash, and waits for it to exit.
 func (p *program) kill() {
 	if p.cmd == nil {
 		return
 	}
-	_ = p.cmd.Process.Kill() // or it has ended
+	_ = p.cmd.Process.Kill() // fails if the process has already exited
 	<-p.ended
 	p.cmd = nil
 }
 
-// freeze stops the process where it stands, and returns when it does. It does not notice.
+// freeze pauses the process with SIGSTOP, which it can't notice, and waits until it has stopped.
 func (p *program) freeze() error {
 	if err := p.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		return err
@@ -111,10 +109,11 @@ func (p *program) freeze() error {
 	}
 }
 
-// thaw lets it go on.
+// thaw resumes the process after freeze.
 func (p *program) thaw() error { return p.cmd.Process.Signal(syscall.SIGCONT) }
 
-// gone returns an error that has the last words of the process if it has ended.
+// gone returns nil while the process is running. After it has exited, the error quotes the last line
+// of its log.
 func (p *program) gone() error {
 	select {
 	case <-p.ended:
@@ -128,10 +127,9 @@ func (p *program) gone() error {
 
 func (p *program) log() string { return filepath.Join(p.dir, "log") }
 
-// ports returns ports of 127.0.0.1 that belong to the scenario until its end, even while
-// its servers are down. To reserve a port, it holds the UDP port of the same number, and
-// every program that looks for ports here asks for that first. The ports are below those
-// that the system gives to outgoing connections.
+// ports reserves n TCP ports of 127.0.0.1 until the scenario ends, even while its servers are down. To
+// reserve a port, it binds the UDP port with the same number, as every concurrent scenario does before
+// it uses a port. The ports are below the ephemeral range, so outgoing connections don't take them.
 func (s *stage) ports(n int) []int {
 	var ports []int
 	for tries := 0; len(ports) < n; tries++ {

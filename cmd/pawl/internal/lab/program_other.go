@@ -4,6 +4,6 @@ package lab
 
 import "syscall"
 
-// attributes keeps from the server what is typed at the terminal. Here it outlives this
-// process if that is killed.
+// attributes gives the child its own process group, so that terminal signals such as Ctrl-C don't
+// reach it. Unlike on Linux, the child survives if pawl is killed.
 func attributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

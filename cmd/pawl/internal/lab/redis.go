@@ -17,32 +17,32 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// key is where the lock is in Redis, whoever takes it: the lock "account" of pawl is
-// there, too.
+// key is the Redis key that do-it-yourself clients lock. pawl stores the lock named lockName under the
+// same key.
 const (
 	lockName = "account"
 	key      = "lock:" + lockName
 )
 
-// A server is a redis-server.
+// A server is a Redis server process.
 type server struct {
 	*program
 	s       *stage
 	name    string
 	addr    string
-	rdb     *goredis.Client // of the lab itself, which looks
+	rdb     *goredis.Client // the lab's own connection, to inspect and control the server
 	trouble Trouble
 }
 
-// redisServers are the programs that can be one.
+// redisServers are the executables that can act as a Redis server.
 var redisServers = []string{"redis-server", "valkey-server"}
 
-// redis starts a server that takes part under this name.
+// redis starts a Redis server, and adds it to the scenario under name.
 func (s *stage) redis(name string, args ...string) *server {
 	return s.redisWith(nil, name, args...)
 }
 
-// redisWith is redis with variables in the environment of the server.
+// redisWith is like [stage.redis], and adds env to the server's environment.
 func (s *stage) redisWith(env []string, name string, args ...string) *server {
 	path := s.installed(redisServers...)
 	port := strconv.Itoa(s.ports(1)[0])
@@ -58,17 +58,17 @@ func (s *stage) redisWith(env []string, name string, args ...string) *server {
 
 func (r *server) url() string { return "redis://" + r.addr }
 
-// backend returns the backend of pawl, over connections of its own.
+// backend returns a pawl backend for r, with its own connections.
 func (r *server) backend() driver.Backend { return r.s.open(r.url()) }
 
-// connect returns a client of the server on addr, for as long as the scenario lasts.
+// connect returns a Redis client for addr, which is closed when the scenario ends.
 func (s *stage) connect(addr string) *goredis.Client {
 	rdb := goredis.NewClient(connection(addr))
 	s.atEnd(func() { rdb.Close() })
 	return rdb
 }
 
-// connection returns the options of all clients of Redis.
+// connection returns the options for the lab's Redis clients.
 func connection(addr string) *goredis.Options {
 	goredis.SetLogger(silence{})
 	return &goredis.Options{
@@ -77,23 +77,23 @@ func connection(addr string) *goredis.Options {
 	}
 }
 
-// silence keeps the client library from writing about servers that are killed on purpose.
+// silence discards the Redis library's log messages about servers that the lab kills on purpose.
 type silence struct{}
 
 func (silence) Printf(context.Context, string, ...any) {}
 
-// begin starts the server, or starts it again, and waits until it answers.
+// begin starts or restarts the server, and waits until it responds.
 func (r *server) begin() {
 	r.s.must("start "+r.name, r.start())
 	r.s.until(r.name+" responds", func() bool {
 		r.s.must("start "+r.name, r.gone())
-		c, err := net.Dial("tcp", r.addr) // and not r.rdb, which pauses for a second after some refusals
+		c, err := net.Dial("tcp", r.addr) // dial first, because r.rdb backs off for a second after several refused connections
 		return err == nil && c.Close() == nil && r.rdb.Ping(r.s.ctx).Err() == nil
 	})
 	r.trouble = Fine
 }
 
-// crash kills the server, which forgets all.
+// crash kills the server, which loses all its data.
 func (r *server) crash() {
 	r.kill()
 	r.trouble = Dead
@@ -102,7 +102,7 @@ func (r *server) crash() {
 func (r *server) version() string {
 	info, err := r.rdb.Info(r.s.ctx, "server").Result()
 	r.s.must("ask for the version", err)
-	for _, name := range []string{"valkey", "redis"} { // Valkey tells both
+	for _, name := range []string{"valkey", "redis"} { // Valkey reports both versions
 		if _, rest, ok := strings.Cut(info, "\n"+name+"_version:"); ok {
 			version, _, _ := strings.Cut(rest, "\r")
 			return name + "-server " + version
@@ -111,7 +111,7 @@ func (r *server) version() string {
 	return "redis-server"
 }
 
-// stand implements lane: it asks the server who has the lock.
+// stand implements lane. It asks the server who holds the lock.
 func (r *server) stand() ActorState {
 	stand := ActorState{Name: r.name, Role: Store, Trouble: r.trouble}
 	if r.trouble == Fine {
@@ -120,8 +120,8 @@ func (r *server) stand() ActorState {
 	return stand
 }
 
-// holder returns who has the lock, as the server says, and whether it has no TTL. Clients
-// write their names there, and pawl writes more behind a slash.
+// holder returns the name of the lock's holder according to the server, and whether the lock has no
+// TTL. The key's value is the client's name, to which pawl appends a slash and further data.
 func (r *server) holder() (name string, forever bool) {
 	value, err := r.rdb.Get(r.s.ctx, key).Result()
 	if errors.Is(err, goredis.Nil) {
@@ -134,7 +134,7 @@ func (r *server) holder() (name string, forever bool) {
 	return name, left == -1
 }
 
-// free reports whether the server has nobody who holds the lock.
+// free reports whether the lock has no holder on this server.
 func (r *server) free() bool {
 	name, _ := r.holder()
 	return name == ""

@@ -15,7 +15,7 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// replica starts a server that has all that master has.
+// replica starts a replica of master, and waits until it is online.
 func (s *stage) replica(name string, master *server) *server {
 	_, port, _ := net.SplitHostPort(master.addr)
 	r := s.redis(name, "--replicaof", "127.0.0.1", port)
@@ -23,12 +23,13 @@ func (s *stage) replica(name string, master *server) *server {
 	return r
 }
 
-// awaitLink waits until a replica gets what master writes.
+// awaitLink waits until master reports its replica r as online.
 func (r *server) awaitLink(master *server) {
 	r.s.until(r.name+" replicates from the "+master.name, func() bool { return master.writesTo(r, ",state=online") })
 }
 
-// writesTo reports whether r has a replica, in this state.
+// writesTo reports whether r lists replica in INFO replication, with the text state right after its
+// port.
 func (r *server) writesTo(replica *server, state string) bool {
 	info, err := r.rdb.Info(r.s.ctx, "replication").Result()
 	r.s.must("ask the "+r.name+" for its replicas", err)
@@ -36,7 +37,7 @@ func (r *server) writesTo(replica *server, state string) bool {
 	return strings.Contains(info, ",port="+port+state)
 }
 
-// follow makes a replica of master of a server, which drops what it had.
+// follow makes r a replica of master. That discards r's own data.
 func (r *server) follow(master *server) {
 	host, port, _ := net.SplitHostPort(master.addr)
 	r.s.must("make "+r.name+" a replica", r.rdb.ReplicaOf(r.s.ctx, host, port).Err())
@@ -44,16 +45,16 @@ func (r *server) follow(master *server) {
 	r.s.record(r.name, Note, "now replicates from %s, and has discarded the data that its new master lacks", master.name)
 }
 
-// fallBehind has a replica get nothing any more of what master writes.
+// fallBehind cuts the replication link, so that r receives no more writes from master.
 func (r *server) fallBehind(master *server) {
-	r.s.must("freeze "+r.name, r.freeze()) // or it would be back at once
+	r.s.must("freeze "+r.name, r.freeze()) // otherwise the replica would reconnect immediately
 	r.trouble = CutOff
 	r.s.must("cut the links of the "+master.name, master.rdb.Do(r.s.ctx, "CLIENT", "KILL", "TYPE", "replica").Err())
 	r.s.until("the "+master.name+" has lost "+r.name, func() bool { return !master.writesTo(r, ",") })
 	r.s.record(r.name, Note, "falls behind: its link to the %s is cut", master.name)
 }
 
-// catchUp ends that.
+// catchUp undoes fallBehind, and waits until r is online again.
 func (r *server) catchUp(master *server) {
 	r.s.must("wake "+r.name, r.thaw())
 	r.trouble = Fine
@@ -61,7 +62,7 @@ func (r *server) catchUp(master *server) {
 	r.s.record(r.name, Note, "has reconnected, and has caught up with the %s", master.name)
 }
 
-// promote makes a master of a replica, as Sentinel does.
+// promote turns the replica r into a master, as Sentinel does.
 func (r *server) promote() {
 	if r.trouble == CutOff {
 		r.s.must("wake "+r.name, r.thaw())
@@ -71,8 +72,8 @@ func (r *server) promote() {
 	r.s.record(r.name, Note, "is promoted to master, as in a Sentinel failover")
 }
 
-// An alias is the name of the master, for one client: it leads to another server after a
-// failover, once the client has heard of that.
+// An alias is one client's view of which server is the master. After a failover, the scenario points
+// it at the new master to simulate that the client has discovered the change.
 type alias struct{ atomic.Pointer[server] }
 
 func (s *stage) alias(master *server) *alias {
@@ -81,7 +82,7 @@ func (s *stage) alias(master *server) *alias {
 	return a
 }
 
-// backend returns the backend of pawl on the master.
+// backend returns a pawl backend whose new connections go to the server that a currently points at.
 func (a *alias) backend(o *redis.Options) driver.Backend {
 	s := a.Load().s
 	options := connection("")

@@ -12,62 +12,62 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
-// A stage is where a scenario is played: it has those who take part, writes down what
-// they do, and clears away what was started for it.
+// A stage runs one scenario. It has the participants, records their events, and cleans up what the
+// scenario started.
 //
-// Its methods end the scenario when something goes wrong that is not in the script, by a
-// panic that run catches, so that a script reads as what happens.
+// On an unexpected error, its methods abort the scenario with a panic that run recovers. A script
+// therefore needs no error handling, and reads as a plain sequence of events.
 type stage struct {
 	ctx     context.Context
 	options Options
 	began   time.Time // when the first event happened
 	lanes   []lane
 	report  Report
-	clearUp []func() // in the order of starting
+	clearUp []func() // cleanup functions, in the order of registration
 }
 
-// A lane is one who takes part: it tells how it stands whenever something is written down.
+// A lane is a participant in a scenario. The stage asks it for its state at each recorded event.
 type lane interface {
 	stand() ActorState
 }
 
 // An Event is a step of a scenario.
 type Event struct {
-	At   time.Duration `json:"-"`    // since the first event
-	Who  string        `json:"who"`  // did it, or had it happen
-	Kind Kind          `json:"kind"` // for those who judge it
-	Text string        `json:"text"` // in plain words, after Who
-	All  []ActorState  `json:"all"`  // how all stood right after it, in an order that stays
+	At   time.Duration `json:"-"`    // time since the first event
+	Who  string        `json:"who"`  // the participant that acted or was affected
+	Kind Kind          `json:"kind"` // used to detect anomalies
+	Text string        `json:"text"` // a description that follows Who, to form a sentence
+	All  []ActorState  `json:"all"`  // every participant's state right after the event, always in the same order
 }
 
-// A Kind says what an event is to those who judge it.
+// A Kind classifies an event for the detection of anomalies.
 type Kind string
 
 // The kinds of events.
 const (
 	Note     Kind = "note"     // none of the others
-	Granted  Kind = "granted"  // a client has the lock, says its store
-	Held     Kind = "held"     // a client was told that another has it
-	Refused  Kind = "refused"  // a client was told that nobody can have it now
-	Released Kind = "released" // a client has no use for it any more
-	Wrote    Kind = "wrote"    // the resource took a write
-	Fenced   Kind = "fenced"   // the resource refused a write
+	Granted  Kind = "granted"  // the store granted the lock to a client
+	Held     Kind = "held"     // a client was told that another client holds the lock
+	Refused  Kind = "refused"  // a client was told that the lock can't be granted to anyone right now
+	Released Kind = "released" // a client is done with the lock
+	Wrote    Kind = "wrote"    // the resource accepted a write
+	Fenced   Kind = "fenced"   // the resource rejected a write
 )
 
-// A ActorState is how one of those who take part stands at a moment.
+// An ActorState is the state of one participant at one moment.
 type ActorState struct {
 	Name string `json:"name"`
 	Role Role   `json:"role"`
 
-	Believes bool   `json:"believes,omitempty"` // of a client: that it holds the lock
-	Holder   string `json:"holder,omitempty"`   // of a store: who holds the lock; empty if nobody does
-	Forever  bool   `json:"forever,omitempty"`  // of a store: the lock has no TTL
-	Value    string `json:"value,omitempty"`    // of the resource
+	Believes bool   `json:"believes,omitempty"` // for a client: it believes that it holds the lock
+	Holder   string `json:"holder,omitempty"`   // for a store: who holds the lock; empty if nobody does
+	Forever  bool   `json:"forever,omitempty"`  // for a store: the lock has no TTL
+	Value    string `json:"value,omitempty"`    // for the resource: its current value
 
-	Trouble Trouble `json:"trouble,omitempty"` // that it is in
+	Trouble Trouble `json:"trouble,omitempty"` // the fault that currently affects the participant
 }
 
-// A Role is what one is in a scenario.
+// A Role is the kind of a scenario's participant.
 type Role string
 
 // The roles.
@@ -77,14 +77,14 @@ const (
 	Resource Role = "resource"
 )
 
-// A Trouble is what keeps one from doing what it does.
+// A Trouble is a fault that keeps a participant from working normally.
 type Trouble string
 
 // The troubles.
 const (
 	Fine   Trouble = ""
-	Dead   Trouble = "dead"   // the process has ended
-	Frozen Trouble = "frozen" // the process is stopped, and does not know
+	Dead   Trouble = "dead"   // the process has exited
+	Frozen Trouble = "frozen" // the process is paused, and unaware of it
 	CutOff Trouble = "cut off"
 )
 
@@ -92,7 +92,7 @@ func newStage(ctx context.Context, s Scenario, o Options) *stage {
 	return &stage{ctx: ctx, options: o, report: Report{Scenario: s, Servers: []string{}, Events: []Event{}}}
 }
 
-// run plays a script until it ends, or one of its steps ends it.
+// run runs script, and records in the report if one of its steps skipped or failed the scenario.
 func (s *stage) run(script func(*stage)) {
 	defer func() {
 		switch r := recover().(type) {
@@ -113,7 +113,7 @@ type (
 	failed  struct{ err error }
 )
 
-// must ends the scenario if err is not nil.
+// must aborts the scenario as failed if err is not nil.
 func (s *stage) must(what string, err error) {
 	if err == nil {
 		return
@@ -124,7 +124,7 @@ func (s *stage) must(what string, err error) {
 	panic(failed{fmt.Errorf("%s: %w", what, err)})
 }
 
-// until waits for done to say yes.
+// until polls done until it returns true. It fails the scenario if the stage's context is done first.
 func (s *stage) until(what string, done func() bool) {
 	for !done() {
 		select {
@@ -135,7 +135,7 @@ func (s *stage) until(what string, done func() bool) {
 	}
 }
 
-// join adds one who takes part. Clients stand before stores, and the resource last.
+// join adds a participant. The lanes are ordered by role: clients, then stores, then the resource.
 func (s *stage) join(l lane) {
 	rank := func(l lane) int { return slices.Index([]Role{Client, Store, Resource}, l.stand().Role) }
 	i := len(s.lanes)
@@ -157,10 +157,11 @@ func (s *stage) record(who string, kind Kind, format string, args ...any) {
 	s.report.Events = append(s.report.Events, e)
 }
 
-// atEnd has f called when the scenario is over, whatever was started later first.
+// atEnd registers f to run when the scenario ends. As with defer, the last function registered runs
+// first.
 func (s *stage) atEnd(f func()) { s.clearUp = append(s.clearUp, f) }
 
-// clear ends all that was started.
+// clear runs the functions that atEnd has registered.
 func (s *stage) clear() {
 	for _, f := range slices.Backward(s.clearUp) {
 		f()

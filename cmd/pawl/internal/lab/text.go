@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Text writes r for people: each step with how everybody stood after it, and what came
-// of it. Strong marks what matters, or returns it as it is.
+// Text writes r in human-readable form: each event with the participants' states after it, and then
+// the outcome. The function strong emphasizes a string, or returns it unchanged.
 func (r Report) Text(w io.Writer, strong func(string) string) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s\n", strong(r.Name+": "+r.Title))
@@ -45,8 +45,8 @@ func (r Report) Text(w io.Writer, strong func(string) string) error {
 	return err
 }
 
-// timeline writes a row for each event. It has two columns: the clients that believe that they
-// hold the lock, and the holder in the store. If two clients believe it, that is bold.
+// timeline writes a table with a row for each event. A row shows which clients believe that they hold
+// the lock, in bold if there are several, and the holder according to each store.
 func (r Report) timeline(b *strings.Builder, strong func(string) string) {
 	if len(r.Events) == 0 {
 		return
@@ -94,7 +94,7 @@ func orNobody(s string) string {
 	return s
 }
 
-// says returns what a store says of who holds the lock.
+// says returns a store's cell in the timeline: the lock's holder, or the fault that affects the store.
 func says(s ActorState) string {
 	if s.Trouble != Fine {
 		return string(s.Trouble)
@@ -102,7 +102,7 @@ func says(s ActorState) string {
 	return orNobody(s.Holder)
 }
 
-// predictions returns what was predicted, in words.
+// predictions returns a description of the predicted anomalies.
 func predictions(list []Anomaly) string {
 	if len(list) == 0 {
 		return "nothing goes wrong"
@@ -114,7 +114,7 @@ func predictions(list []Anomaly) string {
 	return strings.Join(words, "; ")
 }
 
-// String returns a in words.
+// String returns a human-readable description of a.
 func (a Anomaly) String() string {
 	switch a {
 	case TwoHolders:

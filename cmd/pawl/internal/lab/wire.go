@@ -10,7 +10,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A wire is the way of one client to a store, and can be cut.
+// A wire is one client's connection to a store, which a scenario can cut.
 type wire struct {
 	driver.Backend
 	isCut atomic.Bool
@@ -19,10 +19,11 @@ type wire struct {
 // cut cuts the wire until the end of the scenario.
 func (w *wire) cut(s *stage) {
 	w.isCut.Store(true)
-	s.atEnd(func() { w.isCut.Store(false) }) // so that a client that closes need not wait
+	s.atEnd(func() { w.isCut.Store(false) }) // restore it, so that closing the client does not block
 }
 
-// errCut proves that nothing was sent, as a failed dial does.
+// errCut wraps driver.ErrRefused, which tells the client that the request was never sent, as after a
+// failed dial.
 var errCut = fmt.Errorf("%w: the connection is cut", driver.ErrRefused)
 
 // Acquire implements driver.Backend.

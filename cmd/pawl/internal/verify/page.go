@@ -19,8 +19,8 @@ var style string
 // maxPictures is how many violations, or locks, a page shows.
 const maxPictures = 20
 
-// Page returns a page of HTML, complete in itself, that shows who held what around
-// each violation. Without one it shows how each lock went round at first.
+// Page returns a self-contained HTML page that shows who held the lock around each violation. If there
+// are no violations, it shows the first holds of each lock.
 func (r *Result) Page(store string) []byte {
 	holds, writes := r.Seen.Record()
 	began := time.Now()
@@ -47,7 +47,7 @@ func (r *Result) Page(store string) []byte {
 	return p.html()
 }
 
-// A page is what html writes.
+// A page is the data that [page.html] renders.
 type page struct {
 	Store                                            string
 	Sound                                            bool
@@ -103,8 +103,7 @@ const legend = `
 <svg width="10" height="10" style="display:inline;margin-left:1em"><path class="no" d="M1 1l8 8M9 1l-8 8"/></svg> a rejected write</p>
 `
 
-// A picture is a stretch of time on one lock, with a lane for each client. Lengths
-// are in pixels.
+// A picture shows one lock over a time interval, with a lane for each client. Lengths are in pixels.
 type picture struct {
 	Title, Text   string
 	Width, Height int
@@ -112,7 +111,7 @@ type picture struct {
 	Bars          []bar
 	Marks         []mark
 	Ticks         []tick
-	Clash         *bar // when two held that may not
+	Clash         *bar // the interval in which conflicting holds overlapped
 }
 
 func (p *picture) html(w *markup.Page) {
@@ -163,7 +162,7 @@ type (
 	bar struct {
 		X, Width float64
 		Y        int
-		Asked    float64 // where its request was sent
+		Asked    float64 // the x coordinate of the time when the request was sent
 		Guilty   bool
 		Label    string
 		Tip      string
@@ -181,8 +180,8 @@ type (
 )
 
 const (
-	margin    = 90  // for the names of lanes
-	drawn     = 960 // the width of the time that is shown
+	margin    = 90  // space for the lanes' names
+	drawn     = 960 // the width of the time axis
 	laneHigh  = 34
 	axisHigh  = 26
 	narrowest = 2
@@ -196,7 +195,7 @@ type artist struct {
 	ttl    time.Duration
 }
 
-// Title returns what has happened in v, and to which lock.
+// Title returns a heading for v, with the lock's name and the kind of violation.
 func Title(v history.Violation) string {
 	what := v.Property
 	switch what {
@@ -214,7 +213,7 @@ func Title(v history.Violation) string {
 	return name(v.Key) + ": " + what
 }
 
-// name returns what tells key from the others of a run.
+// name returns the last path segment of key, which is unique within a run.
 func name(key string) string { return key[strings.LastIndex(key, "/")+1:] }
 
 func (a *artist) violation(v history.Violation) picture {
@@ -273,8 +272,8 @@ func (a *artist) beginnings() []picture {
 	return all
 }
 
-// draw draws the lock key in a stretch of time, those who are guilty in another
-// colour.
+// draw draws the holds of key between from and to. It highlights those in guilty, which are part of a
+// violation.
 func (a *artist) draw(key string, from, to time.Time, guilty []history.Hold) picture {
 	p := picture{Width: margin + drawn + 10}
 	scale := drawn / float64(to.Sub(from))

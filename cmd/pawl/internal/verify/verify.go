@@ -1,5 +1,5 @@
-// Package verify lets clients use a store's locks while their wires fail and they
-// are paused, and judges what they saw.
+// Package verify tests a store's locks under injected faults. It runs clients whose connections fail
+// and that are paused, and checks what they observed for violations.
 package verify
 
 import (
@@ -16,50 +16,50 @@ import (
 	"github.com/pawlock/pawl/driver/history"
 )
 
-// Prefix begins every key that is used. Nothing else is read or written.
+// Prefix is the prefix of every key that a run uses. It reads and writes no other keys.
 const Prefix = "pawl-verify/"
 
-// Forgotten is a violation that the history alone does not show. A store took a lock from
-// its holder before the TTL was over, whether or not another client got it.
+// Forgotten is a violation that the history alone does not show: the store took a lock from its holder
+// before the TTL expired, whether or not another client acquired it.
 const Forgotten = "forgotten"
 
-// Config says what to do.
+// Config configures a run.
 type Config struct {
-	// Connect returns the backend of another process, whose requests go over wires
-	// of lay: one to each server, and each fails by itself.
+	// Connect opens the backend for one more simulated process. It must call lay once for each server,
+	// and send that server's requests over the returned Wire. Each Wire fails independently.
 	Connect  func(lay func() *Wire) (driver.Backend, error)
-	Forgets  bool // the store has a quarantine: what it forgets it grants to nobody else in time
+	Forgets  bool // the store has a quarantine: it does not grant a lock that it has lost until the lease has expired
 	Clients  int
 	Duration time.Duration
-	TTL      time.Duration // of claims. Default a second, or the least that the store can keep
-	Seed     uint64        // of the faults, and of what clients do. Default any
+	TTL      time.Duration // the claims' TTL. The default is a second, or the store's minimum
+	Seed     uint64        // seeds the faults and the clients' choices. The default is random
 }
 
-// A Result is what the clients saw.
+// A Result is the outcome of a run.
 type Result struct {
-	Violations []history.Violation // none if the locks are sound
+	Violations []history.Violation // empty if the locks behaved correctly
 	Took       time.Duration
 	TTL        time.Duration
 	Acquired   int             // grants
-	HandedOver int             // grants to another client than the one before on the key
+	HandedOver int             // grants to a different client than the key's previous holder
 	Renewed    int             // renewals that the store has confirmed
-	Waits      []time.Duration // from the first request to the grant, the shortest first
+	Waits      []time.Duration // for each grant, the time since the first request, in ascending order
 	First      uint64          // the smallest token, 0 if there was none
-	Last       uint64          // the greatest
-	Faults     map[Fault]int   // how much each has hit
-	Refused    int             // writes with a token that was too old
-	Early      int             // holds that the store had forgotten before their time was over
-	Left       int             // claims that are still there, though all were given back or had their time
-	Trouble    error           // the last error that was no answer, nil if there was none
-	Silent     error           // why the store does not answer any more, nil if it does
+	Last       uint64          // the largest token
+	Faults     map[Fault]int   // how often each fault took effect
+	Refused    int             // writes that were rejected for a stale token
+	Early      int             // holds that the store dropped before their lease expired
+	Left       int             // claims that remain in the store, although all were released or should have expired
+	Trouble    error           // the latest error of a failed request, or nil
+	Silent     error           // why the store no longer responds, or nil if it does
 	Seen       *history.History
 }
 
-// maxProcesses is how many backends a run has at most. Clients share them, as the
-// goroutines of a program do.
+// maxProcesses is the maximum number of backends in a run. Clients share them, as the goroutines of a
+// program do.
 const maxProcesses = 4
 
-// A process is what clients share: a backend, and the wires of it.
+// A process simulates one program: a backend that several clients share, and its wires.
 type process struct {
 	backend driver.Backend
 	wires   []*Wire
@@ -125,7 +125,8 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 	return out, nil
 }
 
-// work returns when all clients have ended, and all wires are whole.
+// work runs the clients and injects faults until ctx is done. It returns when all clients have stopped
+// and all wires are healed.
 func (r *run) work(ctx context.Context, processes []*process, clients int, seed uint64) {
 	var all sync.WaitGroup
 	for i, p := range processes {

@@ -13,37 +13,37 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// A Fault is what clients meet on purpose.
+// A Fault is a kind of failure that a run injects.
 type Fault string
 
-// The faults. A pause is of the client, the others are of its wire.
+// The faults. Pause affects a client, and the others affect its wire.
 const (
-	Pause  Fault = "pauses"          // between the grant and its use, for longer than the grant lasts
-	Delay  Fault = "delays"          // requests and replies come late
-	Loss   Fault = "lost replies"    // the request is carried out, and nobody learns of it
-	Outage Fault = "cut connections" // nothing passes
+	Pause  Fault = "pauses"          // the client sleeps between a grant and its use, until the lease has expired
+	Delay  Fault = "delays"          // requests and responses arrive late
+	Loss   Fault = "lost replies"    // the store executes the request, but the response is lost
+	Outage Fault = "cut connections" // no traffic gets through
 )
 
 // errBroken is the error of a request that was lost on a wire.
 var errBroken = errors.New("the connection was cut on purpose")
 
-// A Wire is the way from one process to a server. It fails now and then.
+// A Wire is the connection from one process to one server, into which a run injects faults.
 type Wire struct {
-	Net wire.Wire // for a store at the end of a network
+	Net wire.Wire // injects the faults if the store is reached over a network
 
 	mu     sync.Mutex
 	faults activeFaults  // guarded by mu
-	struck map[Fault]int // how many requests each fault has hit outside of Net; guarded by mu
+	struck map[Fault]int // how many requests each fault has affected, not counting those on Net; guarded by mu
 }
 
-// activeFaults has the present faults of a wire.
+// activeFaults are the faults that a wire is currently injecting.
 type activeFaults struct {
-	request, reply time.Duration // how much later they come
+	request, reply time.Duration // the added latency in each direction
 	lose, cut      bool
 }
 
-// Backend returns b at the end of the wire. It is for stores without a network, in this
-// process or on its disk.
+// Backend wraps b, so that its requests suffer the faults of w. It is for stores that need no network,
+// because they are in this process or on the local disk.
 func (w *Wire) Backend(b driver.Backend) driver.Backend { return faultyBackend{b, w} }
 
 func (w *Wire) now() activeFaults {
@@ -56,7 +56,7 @@ func (w *Wire) set(next activeFaults) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.faults.lose || next.cut {
-		w.Net.Cut() // the rest would make no sense after a lost part
+		w.Net.Cut() // also after dropped responses, because a byte stream with a gap is unusable
 	}
 	w.faults = next
 	w.Net.Heal()
@@ -79,7 +79,7 @@ func (w *Wire) hit(f Fault) {
 	w.struck[f]++
 }
 
-// hits returns what each fault has hit.
+// hits returns how often each fault has taken effect on w.
 func (w *Wire) hits() map[Fault]int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -93,7 +93,7 @@ func (w *Wire) hits() map[Fault]int {
 	return all
 }
 
-// fail lets the wire fail now and then until ctx ends, and heals it.
+// fail injects random faults into w until ctx is done, and then heals it.
 func (w *Wire) fail(ctx context.Context, r *rand.Rand, ttl time.Duration) {
 	within := func(share float64) time.Duration { return time.Duration(r.Float64() * share * float64(ttl)) }
 	defer w.set(activeFaults{})
@@ -106,7 +106,7 @@ func (w *Wire) fail(ctx context.Context, r *rand.Rand, ttl time.Duration) {
 			workers.Sleep(ctx, within(0.5))
 		case 1:
 			w.set(activeFaults{cut: true})
-			workers.Sleep(ctx, within(1.5)) // now and then for longer than a grant lasts
+			workers.Sleep(ctx, within(1.5)) // sometimes longer than a lease
 		default:
 			w.set(activeFaults{request: within(0.3), reply: within(0.7)})
 			workers.Sleep(ctx, within(2))
@@ -114,7 +114,7 @@ func (w *Wire) fail(ctx context.Context, r *rand.Rand, ttl time.Duration) {
 	}
 }
 
-// faultyBackend is a backend at the end of a wire.
+// faultyBackend wraps a backend, and injects a wire's faults into its requests.
 type faultyBackend struct {
 	driver.Backend
 	wire *Wire
@@ -136,8 +136,8 @@ func (d faultyBackend) Release(ctx context.Context, c driver.Claim) error {
 	return err
 }
 
-// exchange sends a request over w. It may arrive after its sender has given up. Then the
-// store must refuse it by its deadline.
+// exchange calls request, subject to the current faults of w. A delayed request may reach the store
+// after its sender has given up. The store must then reject it because of its deadline.
 func exchange[T any](w *Wire, request func() (T, error)) (T, error) {
 	var none T
 	before := w.now()

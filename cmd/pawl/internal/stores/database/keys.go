@@ -10,7 +10,8 @@ import (
 
 const manyRows = 1_000_000
 
-// keys judges the size of the table. It takes a server's estimate, because a count reads all rows.
+// keys checks the size of the lock table. Except on SQLite it uses the server's estimate, because an
+// exact count would read every row.
 func (e *exam) keys(ctx context.Context, db *sql.DB, d sqlstore.Dialect) {
 	if e.Failed(sqlTables) {
 		return

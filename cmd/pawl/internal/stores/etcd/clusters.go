@@ -10,13 +10,14 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 )
 
-// A member is what one host has said of itself. It is zero if the host was silent.
+// A member is the status that one host reported. It is zero if the host did not respond.
 type member struct {
 	cluster, id uint64
 	revision    int64
 }
 
-// twoClusters reports whether the hosts are of two clusters, and then concludes the exam.
+// twoClusters reports whether the URL's hosts belong to two different clusters. If so, it concludes
+// the exam.
 func (e *exam) twoClusters(ctx context.Context, client *clientv3.Client) bool {
 	if len(e.URL.Hosts) == 1 {
 		return false
@@ -31,7 +32,8 @@ func (e *exam) twoClusters(ctx context.Context, client *clientv3.Client) bool {
 	return found
 }
 
-// askMembers asks all hosts at once, except those that were silent before.
+// askMembers requests the status of all hosts concurrently. If before has the results of an earlier
+// round, it skips the hosts that did not respond then.
 func askMembers(ctx context.Context, client *clientv3.Client, before []member) []member {
 	ctx, cancel := context.WithTimeout(ctx, 3*doctor.Patience)
 	defer cancel()
@@ -50,8 +52,9 @@ func askMembers(ctx context.Context, client *clientv3.Client, before []member) [
 	return members
 }
 
-// strangers finds two hosts of different clusters. The IDs are hashes of the flags, so two lone
-// servers may share them. But the revision of one member never falls.
+// strangers finds two hosts that belong to different clusters, given two rounds of their statuses.
+// Cluster and member IDs are hashes of etcd's flags, so two standalone servers can have the same IDs.
+// It therefore also compares revisions: that of a single member never decreases.
 func strangers(first, later []member) (one, two int, found bool) {
 	for i, a := range first {
 		j := slices.IndexFunc(later, func(b member) bool {

@@ -6,8 +6,8 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
-// etcdctl returns a command line of etcdctl for the cluster of the URL. If the cluster has users,
-// the command is for root, and asks for the password.
+// etcdctl returns an etcdctl command line for the URL's cluster. If the URL has a user, the command
+// logs in as root and prompts for the password.
 func (e *exam) etcdctl(args ...string) string {
 	scheme := "http://"
 	if e.URL.Secure() {

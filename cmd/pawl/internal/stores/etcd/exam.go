@@ -27,7 +27,7 @@ func (e *exam) etcd(ctx context.Context) error {
 	ask := func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 10*doctor.Patience)
 		defer cancel()
-		_, err := etcd.New(client, &etcd.Options{Prefix: e.URL.Path}).Inspect(ctx, "pawl-doctor", 1) // it tells why it has no connection
+		_, err := etcd.New(client, &etcd.Options{Prefix: e.URL.Path}).Inspect(ctx, "pawl-doctor", 1) // the backend's error explains why a connection failed
 		return err
 	}
 	if err := ask(ctx); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
@@ -50,8 +50,8 @@ func (e *exam) etcd(ctx context.Context) error {
 	return nil
 }
 
-// etcdRights has the servers judge a transaction that can never be carried out,
-// because no key has such a revision: they look at its rights first.
+// etcdRights checks that the user may read and write lock keys. It sends a transaction whose write
+// never runs, because no key has the revision -1. etcd still checks the permissions for both branches.
 func (e *exam) etcdRights(ctx context.Context, client *clientv3.Client, key string) {
 	ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
 	defer cancel()
@@ -128,8 +128,8 @@ func (e *exam) hasOldMember() doctor.Answer {
 	return doctor.No
 }
 
-// soundEtcd are the first releases of their series whose leases outlast a change of the
-// leader. Later series have no such mistakes.
+// soundEtcd maps a minor version to its first patch release in which leases reliably survive a leader
+// change. Later minor versions don't have these bugs.
 var soundEtcd = map[string]int{"3.4": 38, "3.5": 23, "3.6": 5}
 
 func (e *exam) etcdVersion(server, version string) {
@@ -151,7 +151,7 @@ func (e *exam) etcdVersion(server, version string) {
 	}
 }
 
-// defaultQuota counts for a server that does not tell its own.
+// defaultQuota is the storage quota that is assumed if a server does not report its own.
 const defaultQuota = 2 << 30
 
 func (e *exam) etcdSpace(server string, s *clientv3.StatusResponse) {
@@ -172,7 +172,8 @@ func (e *exam) etcdSpace(server string, s *clientv3.StatusResponse) {
 	}
 }
 
-// etcdMembers returns how many members vote, 0 if that is not told.
+// etcdMembers checks the cluster's membership, and returns the number of voting members, or 0 if they
+// can't be listed.
 func (e *exam) etcdMembers(ctx context.Context, client *clientv3.Client, seen []uint64) (voters int) {
 	ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
 	defer cancel()
@@ -203,11 +204,12 @@ func (e *exam) etcdMembers(ctx context.Context, client *clientv3.Client, seen []
 	return voters
 }
 
-// defaultLease is what servers with the default election timeout raise a lease to.
+// defaultLease is etcd's minimum lease with the default election timeout. It rounds shorter leases up
+// to this.
 const defaultLease = 2 * time.Second
 
-// leases compares the TTL with the shortest lease. The servers tell that only if we ask
-// for a lease.
+// leases compares the TTL with etcd's minimum lease. etcd reveals the minimum only when it grants a
+// lease, so without --probe the default is assumed.
 func (e *exam) leases(ctx context.Context, client *clientv3.Client) {
 	least, how := defaultLease, "unless the election timeout was changed; --probe checks it"
 	if e.Probe {
@@ -218,7 +220,7 @@ func (e *exam) leases(ctx context.Context, client *clientv3.Client) {
 			e.Found(etcdLease, doctor.Fail, "", "", "can't create a lease: %v", err)
 			return
 		}
-		_, _ = client.Revoke(ctx, lease.ID) // else it ends in seconds
+		_, _ = client.Revoke(ctx, lease.ID) // if this fails, the lease expires within seconds
 		least, how = time.Duration(lease.TTL)*time.Second, "according to the server"
 	}
 	switch {

@@ -1,4 +1,4 @@
-// Package etcd is what the program knows of etcd.
+// Package etcd has the CLI's support for etcd: how to open it, and the checks of pawl doctor.
 package etcd
 
 import (
@@ -11,7 +11,7 @@ import (
 	"github.com/pawlock/pawl/internal/opening"
 )
 
-// Store returns the entry for the list of stores.
+// Store returns the etcd entry for the CLI's list of stores.
 func Store() doctor.Store {
 	return doctor.Store{
 		Opener: etcd.Opener(), Checks: checks(), Run: examine, ProbeEach: doctor.Members, Greeting: "GET /version HTTP/1.0\r\n\r\n",

@@ -1,4 +1,5 @@
-// Package file is what the program knows of locks in a directory.
+// Package file has the CLI's support for locks in a directory: how to open it, and the checks of pawl
+// doctor.
 package file
 
 import (
@@ -14,7 +15,7 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Store returns the entry for the list of stores.
+// Store returns the file store's entry for the CLI's list of stores.
 func Store() doctor.Store {
 	return doctor.Store{
 		Opener: opener(), Checks: checks(), Run: examine,
@@ -35,12 +36,12 @@ func examine(ctx context.Context, of *doctor.Exam) error {
 	return e.file(ctx)
 }
 
-// Default returns the directory that is used without a URL: pawl in the user's state
-// directory, and /var/lib/pawl for root.
+// Default returns the URL of the store that is used if none is given: the subdirectory pawl of
+// XDG_STATE_HOME. That defaults to ~/.local/state, or to /var/lib for root.
 func Default() (*storeurl.URL, error) {
 	state := os.Getenv("XDG_STATE_HOME")
 	switch {
-	case filepath.IsAbs(state): // a relative one is invalid, says its specification
+	case filepath.IsAbs(state): // the XDG specification says to ignore a relative path
 	case os.Geteuid() == 0:
 		state = "/var/lib"
 	default:

@@ -20,7 +20,7 @@ import (
 	"github.com/pawlock/pawl/kubernetes/kubeconfig"
 )
 
-// patience limits one request.
+// patience is the timeout for one request.
 const patience = 10 * doctor.Patience
 
 type exam struct {
@@ -53,7 +53,7 @@ func examine(ctx context.Context, of *doctor.Exam) error {
 	}
 	if e.names != nil {
 		look = e.readNamed
-	} else if err != nil { // names a verb, or a missing namespace
+	} else if err != nil { // the error names the denied verb, or the missing namespace
 		return inCluster{err, describe(cluster)}
 	}
 	e.name()
@@ -65,7 +65,8 @@ func examine(ctx context.Context, of *doctor.Exam) error {
 	return nil
 }
 
-// unusable gives an error of the kubeconfig the exit code that the other commands have for it.
+// unusable wraps a kubeconfig error, so that pawl doctor exits with the same code for it as the other
+// commands.
 func unusable(err error) error {
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
@@ -73,7 +74,7 @@ func unusable(err error) error {
 	return fmt.Errorf("%w: %w: %v", driver.ErrRefused, driver.ErrUnsupported, err)
 }
 
-// An inCluster error names the cluster, because the wrong one is a likely cause.
+// An inCluster adds the cluster's name to an error, because using the wrong cluster is a likely cause.
 type inCluster struct {
 	error
 	cluster string
@@ -82,10 +83,10 @@ type inCluster struct {
 // Error implements the error interface.
 func (e inCluster) Error() string { return e.error.Error() + "; this is " + e.cluster }
 
-// Unwrap returns the error of the store.
+// Unwrap returns the store's error.
 func (e inCluster) Unwrap() error { return e.error }
 
-// Advised keeps the program from shortening the text.
+// Advised marks the message as one that the CLI must print in full.
 func (inCluster) Advised() {}
 
 // findNames looks for resourceNames in the user's Roles.
@@ -135,7 +136,7 @@ func (e *exam) name() {
 	e.Found(clusterCheck, doctor.Pass, "", do, "the locks are in the namespace %s of %s", e.URL.Path, describe(e.cluster))
 }
 
-// version examines the version of the server, and its clock by the same answer.
+// version checks the server's version, and checks its clock with the Date header of the same response.
 func (e *exam) version(ctx context.Context) {
 	var version struct{ GitVersion string }
 	clock := doctor.ReadClock(func() (time.Time, error) { return e.ask(ctx, http.MethodGet, "/version", "", &version) })
@@ -153,11 +154,12 @@ func (e *exam) version(ctx context.Context) {
 		e.Found(clockCheck, doctor.Unknown, "", "", "the server does not report its time: %v", clock.Err)
 		return
 	}
-	clock.Off += time.Second // the date is rounded down
+	clock.Off += time.Second // the Date header is truncated to seconds
 	e.Agrees(clockCheck, "", clock)
 }
 
-// rights asks the server about each verb. Such a review stores nothing.
+// rights checks that the user may use each verb on Leases. It sends access reviews, which store
+// nothing.
 func (e *exam) rights(ctx context.Context) {
 	var missing, costs []string
 	status := doctor.Pass
@@ -198,7 +200,8 @@ func (e *exam) rights(ctx context.Context) {
 
 const manyLeases = 5000
 
-// keys counts the Leases of the namespace. The server counts only for a list without a selector.
+// keys counts all Leases in the namespace, not only pawl's, because the server reports a count only
+// for a list without a selector.
 func (e *exam) keys(ctx context.Context) {
 	var list struct {
 		Items    []struct{}
@@ -220,7 +223,7 @@ func (e *exam) keys(ctx context.Context) {
 	}
 }
 
-// ask sends a request, decodes the answer, and returns its date.
+// ask sends a request, decodes the JSON response into into, and returns its Date header.
 func (e *exam) ask(ctx context.Context, method, path, body string, into any) (time.Time, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

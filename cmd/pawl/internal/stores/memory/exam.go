@@ -4,7 +4,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 )
 
-// memory says what a store is that nobody else sees.
+// memory fills in the report for the in-memory store, whose locks no other process can see.
 func (e *exam) memory() {
 	e.Report.Kind = "the memory of this process"
 	e.Found(memoryReach, doctor.Warn, "", "omit --url to use a local directory", "no other process sees these locks")

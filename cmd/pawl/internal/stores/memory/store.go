@@ -1,4 +1,5 @@
-// Package memory is what the program knows of locks in memory.
+// Package memory has the CLI's support for in-memory locks: how to open them, and the checks of pawl
+// doctor.
 package memory
 
 import (
@@ -8,7 +9,7 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// Store returns the entry for the list of stores.
+// Store returns the in-memory store's entry for the CLI's list of stores.
 func Store() doctor.Store {
 	return doctor.Store{Opener: memory.Opener(), Checks: checks(), Run: examine}
 }

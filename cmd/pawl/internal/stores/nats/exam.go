@@ -12,8 +12,8 @@ import (
 	"github.com/pawlock/pawl/nats"
 )
 
-// nats examines the bucket of the locks. If there is none, it judges the one that the first
-// lock will make.
+// nats examines the bucket that stores the locks. If it does not exist yet, the checks apply to the
+// bucket that the first lock will create.
 func (e *exam) nats(ctx context.Context) error {
 	conn, err := e.connect()
 	if err != nil {
@@ -41,7 +41,7 @@ func (e *exam) nats(ctx context.Context) error {
 	}
 	bounded, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
 	defer cancel()
-	if _, err := nats.New(conn, nil).Inspect(bounded, "pawl-doctor", 1); err != nil { // names a setting or a right
+	if _, err := nats.New(conn, nil).Inspect(bounded, "pawl-doctor", 1); err != nil { // the backend's error names the setting or permission to fix
 		return err
 	}
 	bucket, err := look(ctx)
@@ -69,7 +69,8 @@ func (e *exam) nats(ctx context.Context) error {
 	return nil
 }
 
-// natsReplicas judges how many servers have the bucket, which is nil if there is none yet.
+// natsReplicas checks how many servers store the bucket. The argument bucket is nil if it does not
+// exist yet.
 func (e *exam) natsReplicas(replicas int, clustered bool, bucket *jetstream.StreamInfo) {
 	behind := 0
 	if bucket != nil && bucket.Cluster != nil {

@@ -14,8 +14,9 @@ import (
 	"github.com/pawlock/pawl/nats"
 )
 
-// twoSystems reports whether two hosts have a JetStream each, and then concludes the exam. The names
-// of clusters don't tell: two clusters can share a name, and gateways join clusters of different names.
+// twoSystems reports whether two of the URL's hosts belong to separate JetStream systems. If so, it
+// concludes the exam. Comparing cluster names would not work: two clusters can share a name, and
+// gateways join clusters with different names.
 func (e *exam) twoSystems(ctx context.Context) bool {
 	if len(e.URL.Hosts) == 1 {
 		return false
@@ -26,7 +27,7 @@ func (e *exam) twoSystems(ctx context.Context) bool {
 		all.Go(func() {
 			one := *e.URL
 			one.Hosts = one.Hosts[i : i+1]
-			conns[i], _ = opening.Client[*natsclient.Conn](nats.Opener(), &one) // a host that is down shows nothing
+			conns[i], _ = opening.Client[*natsclient.Conn](nats.Opener(), &one) // a host that is down stays nil, and is reported below
 		})
 	}
 	all.Wait()
@@ -71,7 +72,7 @@ func apart(ctx context.Context, a, b *natsclient.Conn) doctor.Answer {
 	if err != nil {
 		return doctor.Unsure
 	}
-	for range 40 { // a subscription takes a moment to reach the other servers
+	for range 40 { // retry, because a subscription takes a moment to reach the other servers
 		if ctx.Err() != nil || b.Publish(sub.Subject, nil) != nil || b.FlushTimeout(5*doctor.Patience) != nil || a.FlushTimeout(5*doctor.Patience) != nil {
 			return doctor.Unsure
 		}

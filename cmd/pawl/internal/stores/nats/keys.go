@@ -8,7 +8,7 @@ import (
 
 const manyRecords = 500_000
 
-// keys judges the size of the bucket, which is nil if there is none yet.
+// keys checks the size of bucket, which is nil if it does not exist yet.
 func (e *exam) keys(bucket *jetstream.StreamInfo) {
 	if bucket == nil {
 		bucket = new(jetstream.StreamInfo)

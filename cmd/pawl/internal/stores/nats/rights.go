@@ -11,8 +11,9 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 )
 
-// rights tries each subject that a lock needs. The messages change nothing, because JetStream
-// rejects them: they are empty, and expect another stream.
+// rights checks the user's permissions by trying each subject that locks need. The messages change
+// nothing, because JetStream rejects them: they are empty, and their header expects a different
+// stream.
 func (e *exam) rights(ctx context.Context, js jetstream.JetStream, noBucket bool) error {
 	conn := js.Conn()
 	const (
@@ -23,7 +24,7 @@ func (e *exam) rights(ctx context.Context, js jetstream.JetStream, noBucket bool
 		return conn.PublishMsg(&natsgo.Msg{Subject: subject, Header: natsgo.Header{jetstream.ExpectedStreamHeader: {"pawl-doctor"}}})
 	}
 	subscribe := func(subject string) error {
-		_, err := conn.SubscribeSync(subject) // ends with the connection
+		_, err := conn.SubscribeSync(subject) // closing the connection unsubscribes
 		return err
 	}
 	var failed error
@@ -62,9 +63,10 @@ func (e *exam) rights(ctx context.Context, js jetstream.JetStream, noBucket bool
 	return nil
 }
 
-// usedUp returns the limit of the account that allows no bucket, or "" if none is known.
+// usedUp returns the name of the account limit that prevents creating the bucket, or "" if none is
+// known to.
 func usedUp(ctx context.Context, js jetstream.JetStream) string {
-	const smallest = 256 << 10 // bucket that pawl makes
+	const smallest = 256 << 10 // the size of the smallest bucket that pawl creates
 	ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
 	defer cancel()
 	a, err := js.AccountInfo(ctx)

@@ -11,12 +11,12 @@ import (
 
 // These limit how much the doctor reads of a large store.
 const (
-	maxScanned = 10_000 // keys, of all kinds
-	maxAsked   = 1_000  // locks whose time limit is asked for
+	maxScanned = 10_000 // keys to scan, whether or not they are locks
+	maxAsked   = 1_000  // locks whose TTL is queried
 	perScan    = 500
 )
 
-// keys counts the locks, and finds those that never end.
+// keys counts the locks, and finds those that never expire.
 func (e *exam) keys(ctx context.Context, s *server) {
 	ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
 	defer cancel()
@@ -29,7 +29,7 @@ func (e *exam) keys(ctx context.Context, s *server) {
 			return
 		}
 		if err != nil {
-			break // the time is over: what has been seen will do
+			break // usually a timeout: report the keys seen so far
 		}
 		names, scanned, cursor = append(names, page...), scanned+perScan, next
 		whole = next == 0
@@ -55,7 +55,7 @@ func (e *exam) keys(ctx context.Context, s *server) {
 	}
 }
 
-// eternal returns those of the keys that have no time limit.
+// eternal returns the keys among names that have no TTL.
 func (s *server) eternal(ctx context.Context, names []string) (found []string, err error) {
 	pipe := s.rdb.Pipeline()
 	for _, name := range names {

@@ -17,8 +17,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// quorum examines servers of which a majority decides: each by itself, and whether
-// they are as many as they seem.
+// quorum examines the nodes of a Redlock: each one separately, and whether they are really independent
+// servers.
 func (e *exam) quorum(ctx context.Context) error {
 	nodes := e.URL.Nodes
 	var up []*server
@@ -108,8 +108,8 @@ func (e *exam) size(n int, silent []string) {
 	}
 }
 
-// independence finds servers that are the same, or that follow each other: their votes
-// count as one. Those on one machine go down together.
+// independence finds nodes that are the same server, replicas or cluster members, whose votes are
+// therefore not independent. It also warns about nodes on the same machine, which fail together.
 func (e *exam) independence(ctx context.Context, up []*server) {
 	const do = "use a separate standalone master for each vote"
 	runs, machines := map[string]string{}, map[string][]string{}
@@ -156,7 +156,8 @@ func (e *exam) independence(ctx context.Context, up []*server) {
 	}
 }
 
-// machine returns what the names of a machine have in common: its address.
+// machine returns a name for the machine at addr that is the same for all its host names: its lowest
+// IP address, or "localhost".
 func machine(ctx context.Context, addr string) string {
 	host, _, _ := net.SplitHostPort(addr)
 	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
@@ -170,8 +171,8 @@ func machine(ctx context.Context, addr string) string {
 	return first.String()
 }
 
-// alike compares how the servers are set up, and what their clients believe to be the
-// quorum.
+// alike checks that the servers have the same settings, and that their clients are all configured with
+// the same quorum.
 func (e *exam) alike(ctx context.Context, up []*server) {
 	differ := false
 	for _, name := range []string{"maxmemory-policy", "appendonly", "appendfsync"} {
@@ -203,7 +204,7 @@ func (e *exam) alike(ctx context.Context, up []*server) {
 	}
 }
 
-// listed writes which servers have which value.
+// listed formats which servers have which value.
 func listed(values map[string][]string) string {
 	var all []string
 	for v, names := range values {
@@ -215,7 +216,7 @@ func listed(values map[string][]string) string {
 
 // skew compares the clocks of the servers with each other.
 func (e *exam) skew(up []*server) {
-	var low, high *server // the clock that is furthest behind, and ahead
+	var low, high *server // the servers whose clocks are furthest behind and furthest ahead
 	seen := 0
 	for _, s := range up {
 		if s.clock.Err != nil {
@@ -240,7 +241,7 @@ func (e *exam) skew(up []*server) {
 	e.passIfAll(quorumClocks, seen, fmt.Sprintf("the clocks of the servers are within %v of each other", doctor.MaxOffset))
 }
 
-// quorumGuarantees says what a majority keeps.
+// quorumGuarantees concludes the exam of a Redlock.
 func (e *exam) quorumGuarantees(up []*server) {
 	flushed := worst(up, (*server).flushed, doctor.Yes, doctor.No)
 	if flushed == doctor.Yes && len(up) < len(e.URL.Nodes) {

@@ -13,7 +13,8 @@ import (
 
 const explainReplicas = "see pawl doctor --explain REDIS-REPLICAS"
 
-// replicas judges what a master does that has lost its replicas.
+// replicas checks whether a master that loses its replicas continues to grant locks, or stops too
+// early.
 func (e *exam) replicas(s *server) {
 	n, required := s.connected(), s.required()
 	count := plain.Count(int(n), "replica", "replicas")

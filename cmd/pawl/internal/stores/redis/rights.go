@@ -40,7 +40,7 @@ var keyCommands = []string{
 // All keys of pawl except the locks begin with ownPrefix.
 const ownPrefix = "pawl."
 
-// rights asks for what the user lacks.
+// rights checks that scripts run, and that the user has every permission that locks need.
 func (e *exam) rights(ctx context.Context, s *server) {
 	var ask []any
 	for _, c := range keyCommands {
@@ -78,7 +78,7 @@ func (e *exam) rights(ctx context.Context, s *server) {
 	default:
 		e.timeInScripts(ctx, s)
 	}
-	if s.six() && forbidden(s.rdb.EvalSha(ctx, "x", nil).Err()) { // a script can't try it
+	if s.six() && forbidden(s.rdb.EvalSha(ctx, "x", nil).Err()) { // a script can't call EVALSHA, so test it directly
 		missing = append(missing, "+evalsha")
 	}
 	if len(missing) > 0 {
@@ -107,16 +107,15 @@ func (e *exam) timeInScripts(ctx context.Context, s *server) {
 	e.Found(redisScripting, doctor.Pass, s.name, "", "scripts run")
 }
 
-// unused returns a key that does not exist.
+// unused returns a random key with the prefix, which does not exist on the server.
 func unused(prefix string) string { return prefix + "doctor." + rand.Text() }
 
-// denied returns the numbers, from 1, of the commands that the user may not run.
+// denied returns the 1-based indexes of the commands that the user may not run.
 func (s *server) denied(ctx context.Context, commands ...any) ([]int64, error) {
 	return s.eval(ctx, permitted, commands...).Int64Slice()
 }
 
-// withoutRight says what can't be done for want of a right that locks can do
-// without.
+// withoutRight maps each permission that locking does not need to the feature that does need it.
 var withoutRight = map[string]string{
 	"+scan": "list locks (pawl ls, completion)",
 }
@@ -175,8 +174,8 @@ func (s *server) send(ctx context.Context, command string) error {
 	return s.rdb.Do(ctx, words...).Err()
 }
 
-// wakeups tries to listen to a channel as those who wait do, and asks whether one may
-// publish.
+// wakeups checks that a release can notify waiters. It subscribes to a channel as a waiter does, and
+// tests the permissions to publish and unsubscribe.
 func (e *exam) wakeups(ctx context.Context, client goredis.UniversalClient, master *server) {
 	if e.sharded() && master.six() {
 		e.Found(redisPubSub, doctor.Warn, "", "upgrade to Redis 7.0 or Valkey 7.2, or later", "a Redis 6 cluster can't notify waiters, so they poll")

@@ -9,10 +9,10 @@ import (
 
 const (
 	manyObjects = 5000
-	mostPages   = 50 // a server may send few names in each
+	mostPages   = 50 // limits the requests, because a server may return few names per page
 )
 
-// keys counts the objects of locks until they are many.
+// keys counts the lock objects, and stops counting at manyObjects.
 func (e *exam) keys(ctx context.Context) {
 	var (
 		n     int64

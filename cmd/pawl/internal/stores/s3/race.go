@@ -17,15 +17,18 @@ const (
 	writers = 8
 	races   = 6
 
-	// raceTime ends the races early, because some servers take a second for each writer.
+	// raceTime is the time after which no further race starts, because some servers take a second per
+	// writer.
 	raceTime = 10 * doctor.Patience
 )
 
-// race lets writers compete with the same condition. In the first race they create the object.
+// race checks that conditional writes are atomic: of several concurrent writes with the same
+// condition, exactly one must succeed. The first race creates the object, and the later ones replace
+// it.
 func (e *exam) race(ctx context.Context) {
 	name := s3api.Probes + "race-" + rand.Text()
-	defer e.bucket.Delete(ctx, name)                     // most users may not, and it does no harm if it stays
-	atOnce(func(int) { _, _ = e.bucket.Get(ctx, name) }) // each writer finds a connection, so they start together
+	defer e.bucket.Delete(ctx, name)                     // most users lack this permission, and a leftover object is harmless
+	atOnce(func(int) { _, _ = e.bucket.Get(ctx, name) }) // open a connection per writer first, so that the writes start together
 	began, old, header, done := time.Now(), "", "If-None-Match", 0
 	for ; done < races && (done < 2 || time.Since(began) < raceTime); done++ {
 		tags, errs := make([]string, writers), make([]error, writers)
@@ -47,7 +50,7 @@ func (e *exam) race(ctx context.Context) {
 		case err != nil:
 			e.Found(s3Race, doctor.Unknown, "", "", "the result can't be read: %v", err)
 			return
-		case len(winners) == 0: // a proxy may have sent the write of the winner twice
+		case len(winners) == 0: // possible if a proxy retried the winning write
 			e.Found(s3Race, doctor.Unknown, "", "", "none of the %d writers got a success response", writers)
 			return
 		case o.ETag != winners[0]:
@@ -59,7 +62,7 @@ func (e *exam) race(ctx context.Context) {
 	e.Found(s3Race, doctor.Pass, "", "", "in each of %d races, exactly one of %d writers succeeded", done, writers)
 }
 
-// atOnce calls f for each writer, and waits for all.
+// atOnce calls f concurrently for each writer, and waits for all calls to return.
 func atOnce(f func(writer int)) {
 	var all sync.WaitGroup
 	start := make(chan struct{})

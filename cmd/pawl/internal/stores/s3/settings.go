@@ -14,7 +14,8 @@ import (
 	"github.com/pawlock/pawl/internal/s3api"
 )
 
-// setting reads a setting of the bucket into v. If it can't, the check is unknown.
+// setting decodes the bucket setting called name into v, and reports whether it succeeded. On failure,
+// it records check as Unknown.
 func (e *exam) setting(ctx context.Context, check, name, action, element string, v any) bool {
 	text, err := e.bucket.Setting(ctx, name, action)
 	if err == nil && len(text) > 0 {
@@ -48,10 +49,10 @@ func (e *exam) versioning(ctx context.Context) {
 	}
 }
 
-// A rule is one of a bucket's lifecycle.
+// A rule is one of a bucket's lifecycle rules.
 type rule struct {
 	ID, Status string
-	Prefix     string // in the older form, without a filter
+	Prefix     string // used by the older format, which has no Filter
 	Filter     struct {
 		filter
 		And filter
@@ -59,7 +60,7 @@ type rule struct {
 	Expiration  []deadline
 	Transitions []deadline `xml:"Transition"`
 
-	AllVersions []deadline `xml:"AllVersionsExpiration"` // of MinIO
+	AllVersions []deadline `xml:"AllVersionsExpiration"` // a MinIO extension
 }
 
 type filter struct {
@@ -68,17 +69,19 @@ type filter struct {
 	LargerThan int64      `xml:"ObjectSizeGreaterThan"`
 }
 
-// A deadline says when a rule acts on an object: days after its last write, or from a date on.
+// A deadline says when a rule acts on an object: a number of days after its last write, or from a
+// given date.
 type deadline struct {
 	Days         *int
 	Date         string
 	StorageClass string
 }
 
-// largestLock is more than the object of a lock with a long queue has.
+// largestLock is an upper bound on the size of a lock's object, even with a long queue.
 const largestLock = 1 << 20
 
-// covers reports whether r can apply to the object of a lock in folder. Those have no tags.
+// covers reports whether r can apply to a lock's object in folder. Lock objects have no tags, so a
+// rule that requires a tag never does.
 func (r rule) covers(folder string) bool {
 	prefix := r.Prefix + r.Filter.Prefix + r.Filter.And.Prefix
 	rest, within := strings.CutPrefix(prefix, folder)
@@ -104,7 +107,7 @@ func (e *exam) lifecycle(ctx context.Context) {
 			e.judge(r, "deletes", d)
 		}
 		for _, d := range r.Transitions {
-			if d.StorageClass == "GLACIER" || d.StorageClass == "DEEP_ARCHIVE" { // the others can still be read
+			if d.StorageClass == "GLACIER" || d.StorageClass == "DEEP_ARCHIVE" { // objects in the other storage classes remain readable
 				e.judge(r, "archives", d)
 			}
 		}
@@ -118,7 +121,7 @@ func (e *exam) lifecycle(ctx context.Context) {
 	}
 }
 
-// longestPeriod is the longest time for which a store on S3 keeps a claim.
+// longestPeriod is the longest time for which the S3 backend keeps a claim.
 const longestPeriod = 365 * day
 
 const day = 24 * time.Hour
@@ -128,14 +131,15 @@ func (e *exam) countsFromLastWrite() bool {
 	return e.server == "AmazonS3" || strings.HasPrefix(e.server, "MinIO")
 }
 
-// judge reports a rule that removes locks at d.
+// judge records a finding if rule r can delete or archive a live lock at deadline d. The verb does is
+// "deletes" or "archives".
 func (e *exam) judge(r rule, does string, d deadline) {
 	const keepAway = "exclude the prefix from the rule"
 	if d.Date != "" {
 		e.Found(s3Lifecycle, doctor.Warn, "", keepAway, "starting on %.10s, the rule %q %s every lock, even one that is held", d.Date, r.ID, does)
 		return
 	}
-	if d.Days == nil { // it only removes delete markers
+	if d.Days == nil { // the rule only removes delete markers
 		return
 	}
 	safe, after := time.Duration(min(*d.Days, 10_000)-1)*day, plain.Count(*d.Days, "day", "days")

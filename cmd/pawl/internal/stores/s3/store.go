@@ -1,4 +1,4 @@
-// Package s3 is what the program knows of S3.
+// Package s3 has the CLI's support for S3: how to open it, and the checks of pawl doctor.
 package s3
 
 import (
@@ -9,7 +9,7 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Store returns the entry for the list of stores.
+// Store returns the S3 entry for the CLI's list of stores.
 func Store() doctor.Store {
 	return doctor.Store{Opener: awsconfig.Opener(), Checks: checks(), Run: examine, Where: where}
 }
@@ -18,7 +18,8 @@ func connect(u *storeurl.URL) (*s3api.Bucket, error) {
 	return opening.Client[*s3api.Bucket](awsconfig.Opener(), u)
 }
 
-// where names the server, because variables and profiles can differ between machines.
+// where returns the bucket's endpoint for -v, because it depends on environment variables and
+// profiles, which can differ between machines.
 func where(u *storeurl.URL) string {
 	b, err := connect(u)
 	if err != nil {

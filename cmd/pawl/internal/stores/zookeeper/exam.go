@@ -19,7 +19,7 @@ import (
 
 // zooKeeper examines an ensemble.
 func (e *exam) zooKeeper(ctx context.Context) error {
-	var answered []string // those that serve come first
+	var answered []string // the servers that responded; those that report a mode, and so are serving, come first
 	var first error
 	modes := map[string]int{}
 	e.Report.Servers = len(e.URL.Hosts)
@@ -75,13 +75,14 @@ func (e *exam) zooKeeper(ctx context.Context) error {
 	return nil
 }
 
-// An answer is what one server says to the command srvr.
+// An answer is one server's response to the srvr command.
 type answer struct {
 	addr, text string
 	err        error
 }
 
-// askAll asks all servers at once, because a frozen one takes the connection and never answers.
+// askAll sends srvr to all servers concurrently, because a frozen server accepts the connection and
+// never responds.
 func (e *exam) askAll(ctx context.Context) []answer {
 	answers := make([]answer, len(e.URL.Hosts))
 	var all sync.WaitGroup
@@ -147,9 +148,9 @@ func (e *exam) nodes(ctx context.Context, addrs []string) (voters int, err error
 		return 0, err
 	}
 	defer conn.Close()
-	defer context.AfterFunc(ctx, conn.Close)() // requests take no context, and can hang after a failed write
+	defer context.AfterFunc(ctx, conn.Close)() // zk's requests take no context, and can hang after a failed write
 	go func() {
-		for range events { // it must not run full
+		for range events { // drain the channel, which must not fill up
 		}
 	}()
 	password := e.URL.Password
@@ -166,7 +167,7 @@ func (e *exam) nodes(ctx context.Context, addrs []string) (voters int, err error
 	e.nodeRights(conn)
 	e.keys(conn)
 	e.Timed(ctx, func(context.Context) error { _, _, err := conn.Exists("/"); return err })
-	config, _, _ := conn.Get("/zookeeper/config") // empty if it is denied
+	config, _, _ := conn.Get("/zookeeper/config") // empty if the read is denied
 	return countVoters(string(config)), nil
 }
 
@@ -182,7 +183,7 @@ func countVoters(config string) (n int) {
 
 const manyNodes = 20_000
 
-// keys counts the nodes of keys, and their records.
+// keys counts the znodes of lock keys, and those of the records under %kept.
 func (e *exam) keys(conn *zk.Conn) {
 	var n int64
 	root := cmp.Or(e.URL.Path, "/pawl")
@@ -198,8 +199,8 @@ func (e *exam) keys(conn *zk.Conn) {
 	e.Keys(zooKeeperKeys, n, manyNodes, "lock nodes", "each server has them all in memory", "raise znode.container.maxPerMinute, or "+doctor.FewerKeys)
 }
 
-// hostsByName gives the client the servers in order, and does not look them up, because a
-// certificate is compared with the name. It implements zk.HostProvider.
+// hostsByName is a zk.HostProvider that returns the servers in order. It does not resolve their names,
+// because a TLS certificate is verified against the name.
 type hostsByName struct {
 	addrs []string
 	next  int

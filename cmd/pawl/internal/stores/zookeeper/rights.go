@@ -12,10 +12,12 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
-// loginRequired is the client's text for a server with enforce.auth.enabled.
+// loginRequired is the zk client's error message if the server requires authentication
+// (enforce.auth.enabled).
 const loginRequired = "unknown error: -124"
 
-// nodeRights tries the rights to the root of the locks, or to the node below which it would be made.
+// nodeRights checks the user's permissions on the locks' root znode or, if that does not exist yet, on
+// its nearest existing ancestor.
 func (e *exam) nodeRights(conn *zk.Conn) {
 	at := cmp.Or(e.URL.Path, "/pawl")
 	rights, err := "create and delete", tryRights(conn, at, true)
@@ -24,7 +26,7 @@ func (e *exam) nodeRights(conn *zk.Conn) {
 		rights, err = "create", tryRights(conn, at, false)
 	}
 	do := "put a user with those permissions in the URL, or choose another path"
-	if e.URL.User != "" { // ZooKeeper accepts any password, and a wrong one only has no rights
+	if e.URL.User != "" { // ZooKeeper accepts any password, and a wrong one only shows as missing permissions
 		do = "check the user and its password"
 	}
 	switch {
@@ -40,8 +42,9 @@ func (e *exam) nodeRights(conn *zk.Conn) {
 	}
 }
 
-// tryRights makes a node below at. For the root it also deletes that node, and reads the root. The
-// transaction ends by making the node twice, so it always fails, and changes nothing.
+// tryRights tests the permission to create a znode under at. If isRoot is set, it also tests deleting
+// that znode, and reading at. The transaction ends by creating the znode twice, so it always fails and
+// changes nothing.
 func tryRights(conn *zk.Conn, at string, isRoot bool) error {
 	create := &zk.CreateRequest{Path: path.Join(at, "%doctor-"+rand.Text()), Acl: zk.WorldACL(zk.PermAll)}
 	var ops []any

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	defaultTick    = 2 * time.Second  // of the servers, and what pawl takes it to be
-	defaultSession = 40 * time.Second // that pawl asks for
+	defaultTick    = 2 * time.Second  // the servers' default tickTime, which pawl assumes
+	defaultSession = 40 * time.Second // the session timeout that pawl requests
 )
 
-// sessions compares the TTL with what the servers agree to. They tell the bounds of a
-// session to everybody who asks for one that is too short or too long, and by default
-// these are two and twenty ticks.
+// sessions checks that the session timeout which the servers allow is long enough for the TTL. It
+// finds their bounds by requesting a timeout that is too short and one that is too long. By default,
+// the bounds are 2 and 20 ticks.
 func (e *exam) sessions(ctx context.Context, addrs []string) {
 	tick, session := cmp.Or(opening.Duration(e.URL, "tick"), defaultTick), cmp.Or(opening.Duration(e.URL, "session"), defaultSession)
 	var least, most time.Duration
@@ -52,8 +52,9 @@ func (e *exam) sessions(ctx context.Context, addrs []string) {
 	}
 }
 
-// ticks compares the servers' tickTime with what the URL says of it. Where it is not
-// told the shortest session gives it away, unless that was set as well.
+// ticks compares the servers' tickTime with ours, the value that the URL assumes. If a server does not
+// report it, ticks infers it from the session bounds least and most, provided that they have their
+// default ratio.
 func (e *exam) ticks(ctx context.Context, addr string, ours, least, most time.Duration) {
 	theirs := e.server(addr).Tick(ctx)
 	if theirs == 0 && most == 10*least {

@@ -1,4 +1,5 @@
-// Package zookeeper is what the program knows of ZooKeeper.
+// Package zookeeper has the CLI's support for ZooKeeper: how to open it, and the checks of pawl
+// doctor.
 package zookeeper
 
 import (
@@ -11,7 +12,7 @@ import (
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-// Store returns the entry for the list of stores.
+// Store returns the ZooKeeper entry for the CLI's list of stores.
 func Store() doctor.Store {
 	return doctor.Store{
 		Opener: zookeeper.Opener(), Checks: checks(), Run: examine, ProbeEach: doctor.Members, Greeting: "srvr\r\n",
@@ -26,8 +27,7 @@ func examine(ctx context.Context, of *doctor.Exam) error {
 	return e.zooKeeper(ctx)
 }
 
-// dial connects to a server of an ensemble, host:port, with TLS if that is
-// asked for.
+// dial connects to the server at addr (host:port), with TLS if the URL asks for it.
 func (e *exam) dial(ctx context.Context, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, opening.DialTimeout)
 	defer cancel()
