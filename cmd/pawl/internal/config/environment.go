@@ -8,8 +8,8 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
-// Unknown returns a warning for each PAWL_ variable of environ that is neither a setting
-// nor one of others. A mistyped name has no effect, so the user might get another store.
+// Unknown returns a warning for each PAWL_ variable in environ that is neither a setting nor listed in
+// others. A misspelled variable is ignored, so the user might get a different store than intended.
 func Unknown(environ, others []string) []string {
 	known := slices.Clone(others)
 	for _, s := range Settings() {
@@ -25,8 +25,8 @@ func Unknown(environ, others []string) []string {
 	return warnings
 }
 
-// ofService reports whether Kubernetes sets such a variable for a Service, whose name may
-// be pawl or pawl-redis.
+// ofService reports whether the variable looks like one that Kubernetes sets for a Service. Those
+// begin with PAWL_ if a Service is named pawl or pawl-redis, for example.
 func ofService(name, value string) bool {
 	portAsURL := strings.HasSuffix(name, "_PORT") && strings.Contains(value, "://")
 	return strings.HasSuffix(name, "_SERVICE_HOST") || strings.Contains(name, "_SERVICE_PORT") ||

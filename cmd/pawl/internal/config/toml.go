@@ -11,8 +11,8 @@ import (
 	"github.com/pawlock/pawl/internal/textfile"
 )
 
-// These limit a file. The memory of the decoder grows with the square of the nesting, and
-// with the length of a table's name times its entries.
+// Limits for a configuration file. The TOML decoder's memory use grows with the square of the nesting
+// depth, and with the length of a table's name times its number of entries.
 const (
 	maxSize    = 1 << 20
 	maxNesting = 8
@@ -20,8 +20,8 @@ const (
 	maxEntries = 20000
 )
 
-// readTOML reads a file. Its errors name the line, but never show its text, which may be
-// a password.
+// readTOML reads and decodes a TOML file. Its errors give the line number, but never the line's text,
+// which may contain a password.
 func readTOML(name string) (map[string]any, error) {
 	text, err := textfile.Read(name, maxSize)
 	if err != nil {
@@ -49,9 +49,10 @@ func decodeTOML(text string) (map[string]any, error) {
 	return doc, nil
 }
 
-// checkLimits refuses a text that is too costly to decode. It leaves the syntax to the decoder.
+// checkLimits rejects a text that would be too expensive to decode. It does not check the syntax,
+// which is left to the decoder.
 func checkLimits(text string) error {
-	var depth, dots, entries, name int // name is where the current one begins
+	var depth, dots, entries, name int // name is the offset at which the current name begins
 	inValue := false
 	for i := 0; i < len(text); i++ {
 		c := text[i]
@@ -91,7 +92,7 @@ func checkLimits(text string) error {
 	return nil
 }
 
-// endOfString returns the index of the last quote of the string that begins at i.
+// endOfString returns the index of the closing quote of the string that begins at i.
 func endOfString(text string, i int) int {
 	quote := text[i : i+1]
 	if three := strings.Repeat(quote, 3); strings.HasPrefix(text[i:], three) {
@@ -108,7 +109,8 @@ func endOfString(text string, i int) int {
 	return len(text) - 1
 }
 
-// pasted names what a web page or an editor has left in a line of text, if anything.
+// pasted returns advice on a syntax error in the line of text with the given number, or "" if it has
+// none. It looks first for characters that copying from a web page or an editor leaves behind.
 func pasted(text string, number int) string {
 	for line := range strings.Lines(text) {
 		switch number--; {

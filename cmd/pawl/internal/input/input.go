@@ -1,4 +1,4 @@
-// Package input reads values as people paste them.
+// Package input cleans up values that users have pasted.
 package input
 
 import (
@@ -9,13 +9,13 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// Trim returns s without the blanks, ends of lines and invisible marks around it.
+// Trim removes leading and trailing white space and invisible formatting characters from s.
 func Trim(s string) string {
 	return strings.TrimFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) })
 }
 
-// Unquote trims s, and drops a pair of quotes around it. Docker leaves those in the values of a
-// file of variables.
+// Unquote trims s, and removes a pair of quotes around it. Docker keeps such quotes in the values of
+// an env file.
 func Unquote(s string) string {
 	s = Trim(s)
 	if last := len(s) - 1; last > 1 && strings.ContainsAny(s[:1], `"'`) && strings.IndexByte(s[1:], s[0]) == last-1 {
@@ -24,7 +24,8 @@ func Unquote(s string) string {
 	return s
 }
 
-// Path trims and unquotes a path, unless a file has that very name: it may have state in it.
+// Path trims and unquotes a path. If a file with the exact name exists, the name is unchanged, because
+// that file may already hold state.
 func Path(name string) string {
 	if _, err := os.Lstat(name); err == nil || Trim(name) == "" {
 		return name
@@ -32,8 +33,9 @@ func Path(name string) string {
 	return Unquote(name)
 }
 
-// Lookalike returns the name that a reader takes name for, and how they differ. If name
-// is what it seems, why is empty.
+// Lookalike detects a name that looks like a different one, for example because of an invisible
+// character. It returns the name that a reader would see, and why the two differ. If they don't, why
+// is empty.
 func Lookalike(name string) (clean, why string) {
 	trimmed := Trim(name)
 	visible := strings.NewReplacer("\r", "", "\ufeff", "", "\u200b", "", "\u00ad", "", "\u00a0", " ").Replace(trimmed)

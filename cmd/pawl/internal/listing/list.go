@@ -20,10 +20,10 @@ type Query struct {
 	Order   string // name, age, ttl or waiters
 	Limit   int
 	Waiting bool // only locks that somebody waits for
-	Whole   bool // read all before the first is printed
+	Whole   bool // read all locks before printing any
 }
 
-// List prints a table of the holders that q asks for.
+// List prints a table of the holders that match q.
 func (s Survey) List(q Query) error {
 	l := listing{Survey: s, Query: q}
 	if err := l.read(); err != nil {
@@ -37,23 +37,23 @@ type Result struct {
 	Backend string            `json:"backend"`
 	Prefix  string            `json:"prefix"`
 	Holders []view.HolderJSON `json:"holders"`
-	More    int               `json:"more"` // left out by --limit
+	More    int               `json:"more"` // how many holders --limit left out
 }
 
-// A listing is what ls prints, page by page while the store is read.
+// A listing is the state of pawl ls, which prints its output page by page while it reads the store.
 type listing struct {
 	Survey
-	Query // its Limit counts down
+	Query // Limit is reduced by the number of holders printed
 
-	page    []pawl.Holder // read, and not printed yet
+	page    []pawl.Holder // holders that were read but not printed yet
 	waiters map[string]int
-	since   time.Time // when the page was begun
+	since   time.Time // when the current page was started
 	printed int       // pages
-	more    int       // holders beyond the limit
-	bad     int       // locks that can't be read
+	more    int       // how many holders exceeded the limit
+	bad     int       // how many locks can't be read
 }
 
-// badNamed is how many locks that can't be read are named.
+// badNamed is the maximum number of unreadable locks that are reported by name.
 const badNamed = 20
 
 // read reads the store, and prints all pages but the last.
@@ -78,14 +78,14 @@ func (l *listing) read() error {
 	}
 	if unprinted == nil && err != nil {
 		if !l.Whole && len(l.page) > 0 {
-			_ = l.print() // show the locks before the error
+			_ = l.print() // print what was read so far; the store's error takes precedence
 		}
 		return StoreError{err}
 	}
 	return unprinted
 }
 
-// arrange sorts the page and cuts off what is not to be printed.
+// arrange sorts the page, and removes the holders that --waiting or --limit excludes.
 func (l *listing) arrange() error {
 	slices.SortFunc(l.page, func(a, b pawl.Holder) int {
 		return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Grant.Token, b.Grant.Token), cmp.Compare(a.ID, b.ID))
@@ -107,7 +107,7 @@ func (l *listing) arrange() error {
 	return nil
 }
 
-// print prints the page, and begins the next.
+// print prints the current page, and starts a new one.
 func (l *listing) print() error {
 	if err := l.arrange(); err != nil {
 		return err
@@ -160,7 +160,7 @@ func (s Survey) noMatch(waiting bool, prefixes ...string) string {
 	return text
 }
 
-// Collect returns the holders that q asks for.
+// Collect returns the holders that match q.
 func (s Survey) Collect(q Query) (Result, error) {
 	l := listing{Survey: s, Query: q}
 	l.Whole = true
@@ -181,7 +181,8 @@ func (s Survey) Collect(q Query) (Result, error) {
 	return j, nil
 }
 
-// sortHolders sorts holders, which are sorted by name. Unknown values come last.
+// sortHolders sorts holders by order. They must already be sorted by name, which breaks ties. Unknown
+// values come last.
 func sortHolders(holders []pawl.Holder, order string, waiters map[string]int) {
 	never := func(d time.Duration) time.Duration {
 		if d < 0 {

@@ -12,41 +12,42 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A Survey is a store, and where its locks are printed.
+// A Survey has the store whose locks are listed, and the destination of the output.
 type Survey struct {
 	Backend driver.Backend
-	Name    string // of the store, without password
+	Name    string // the store's name in messages, without a password
 	Out     io.Writer
 	Style   console.Style
-	Say     func(format string, args ...any) // a message
-	Note    func(format string, args ...any) // a message that may be left out
+	Say     func(format string, args ...any) // prints a message
+	Note    func(format string, args ...any) // prints a non-essential message, which may be suppressed
 
 	LockName func(stored string) string // removes the store's prefix from a name, for a hint; may be nil
 }
 
-// A StoreError comes from the store. Any other error of a Survey comes from Out.
+// A StoreError wraps an error from the store. Every other error that a Survey returns comes from
+// writing to Out.
 type StoreError struct{ Err error }
 
 // Error implements the error interface.
 func (e StoreError) Error() string { return e.Err.Error() }
 
-// look calls f, which asks the store, and bounds how long it takes.
+// look calls f, which queries the store, with a timeout.
 func look(f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), storeerror.FirstResponseTimeout)
 	defer cancel()
 	return f(ctx)
 }
 
-// each calls f with each holder of the locks that begin with prefix, until f returns
-// false. If a lock can't be read, f gets an error, and a Holder with only the Key. The
-// first answer must come soon. After that each takes as long as it needs.
+// each calls f for each holder of a lock whose key begins with prefix, until f returns false. For an
+// unreadable lock, f gets an error and a Holder with only the Key. An initial request with a timeout
+// checks that the store responds. The listing itself has no timeout.
 func (s Survey) each(prefix string, f func(pawl.Holder, error) bool) error {
 	err := look(func(ctx context.Context) error {
 		_, err := s.Backend.Inspect(ctx, cmp.Or(prefix, "pawl"), 0)
 		if storeerror.Unanswered(err) || ctx.Err() != nil {
 			return err
 		}
-		return nil // List tells what else is wrong
+		return nil // List will report any other error
 	})
 	if err != nil {
 		return err
@@ -62,7 +63,7 @@ func (s Survey) each(prefix string, f func(pawl.Holder, error) bool) error {
 	return nil
 }
 
-// countWaiters returns how many wait for each lock.
+// countWaiters returns the number of waiters for the lock of each of holders, by key.
 func (s Survey) countWaiters(holders []pawl.Holder) (map[string]int, error) {
 	waiting := map[string]int{}
 	for _, h := range holders {

@@ -16,7 +16,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 )
 
-// printHolders prints a table, with its head if it is the first.
+// printHolders prints holders as a table. It includes the header if first is set.
 func (s Survey) printHolders(holders []pawl.Holder, waiters map[string]int, first bool) error {
 	var b bytes.Buffer
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -32,7 +32,7 @@ func (s Survey) printHolders(holders []pawl.Holder, waiters map[string]int, firs
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", plain.Text(h.Key), view.Listed(h), age, left, view.Mode(h), fence, view.TypedID(h))
 	}
-	_ = w.Flush() // to memory
+	_ = w.Flush() // writing to a buffer can't fail
 	head, rows, _ := strings.Cut(b.String(), "\n")
 	if first {
 		rows = s.Style.Paint(s.Out, console.Bold, head) + "\n" + rows
@@ -41,7 +41,8 @@ func (s Survey) printHolders(holders []pawl.Holder, waiters map[string]int, firs
 	return err
 }
 
-// agesOf returns for how long h has held, when it ends, and its token, as columns.
+// agesOf returns three table cells for h: how long it has held the lock, the time until its lease
+// expires, and its token.
 func agesOf(h pawl.Holder) (age, left, fence string) {
 	age, left, fence = "?", "never", "?"
 	if h.Age >= 0 {
@@ -56,8 +57,8 @@ func agesOf(h pawl.Holder) (age, left, fence string) {
 	return age, left, fence
 }
 
-// home moves the cursor to the beginning of a table, and toEnd deletes the rest of the
-// screen.
+// The escape sequence home moves the cursor to the top left corner, and toEnd erases from there to the
+// end of the screen.
 const home, toEnd = "\x1b[H", "\x1b[J"
 
 // draw draws the table of all locks.
@@ -76,7 +77,7 @@ func (w *watcher) draw(locks map[string]lockSeen, err error) error {
 			fmt.Fprintf(tab, "%s\t%s\t%s\t%s\t%s\t%s\n", plain.Text(key), view.Listed(h), age, left, waiting, fence)
 		}
 	}
-	_ = tab.Flush() // to memory
+	_ = tab.Flush() // writing to a buffer can't fail
 	text := b.String()
 	if f, ok := w.Out.(*os.File); ok {
 		if rows, columns, ok := console.Size(f); ok {
@@ -100,11 +101,11 @@ func (w *watcher) draw(locks map[string]lockSeen, err error) error {
 	return err
 }
 
-// fit cuts a table to the size of the terminal, with room for an empty line and a
-// message. A longer table would scroll with each look. A size of 0 is unknown.
+// fit truncates a table to the terminal's size, and leaves room for an empty line and a message. A
+// longer table would scroll on every refresh. A size of 0 means unknown.
 func fit(table string, rows, columns int) string {
 	lines := strings.SplitAfter(table, "\n")
-	lines = lines[:len(lines)-1] // the rest after the last newline
+	lines = lines[:len(lines)-1] // drop the empty string after the last newline
 	if most := max(2, rows-3); rows > 0 && len(lines) > most {
 		more := len(lines) - most
 		lines = append(lines[:most], fmt.Sprintf("and %d more\n", more))

@@ -15,7 +15,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 )
 
-// A watcher prints the differences between two looks at a store.
+// A watcher polls a store, and prints what has changed since the previous poll.
 type watcher struct {
 	Survey
 	prefixes []string
@@ -24,20 +24,20 @@ type watcher struct {
 
 	seq     int
 	trouble bool
-	seen    map[string]lockSeen // by key; nil before the first look
+	seen    map[string]lockSeen // the previous poll's result, by key; nil before the first poll
 }
 
-// A lockSeen is a lock as it was at a look.
+// A lockSeen is the state of a lock at one poll.
 type lockSeen struct {
 	holders []pawl.Holder // in order of their IDs
-	waiting int           // -1 if it was not asked for
-	bad     string        // why it can't be read, else empty
+	waiting int           // the number of waiters; -1 if they were not counted
+	bad     string        // why the lock can't be read; empty if it can
 }
 
 // A watchEvent is a line of watch --json.
 type watchEvent struct {
 	Schema  string           `json:"schema"`
-	Seq     int              `json:"seq"`  // from 1, without gaps
+	Seq     int              `json:"seq"`  // counts from 1, without gaps
 	Time    string           `json:"time"` // RFC 3339, UTC
 	Event   string           `json:"event"`
 	Lock    string           `json:"lock,omitempty"`
@@ -46,8 +46,9 @@ type watchEvent struct {
 	Error   string           `json:"error,omitempty"`
 }
 
-// Watch looks at the locks that begin with one of prefixes in each interval, until stopped is
-// closed. It draws a table on a terminal, and prints events elsewhere.
+// Watch polls the locks whose keys begin with one of prefixes, once per interval, until stopped is
+// closed. It draws a table if the output is a terminal and asJSON is false. Otherwise it prints
+// events.
 func (s Survey) Watch(prefixes []string, interval time.Duration, asJSON bool, stopped <-chan struct{}) error {
 	w := watcher{Survey: s, prefixes: prefixes, json: asJSON, table: !asJSON && console.IsTerminal(s.Out)}
 	tick := time.NewTicker(interval)
@@ -56,7 +57,7 @@ func (s Survey) Watch(prefixes []string, interval time.Duration, asJSON bool, st
 		var locks map[string]lockSeen
 		var err error
 		looked := make(chan struct{})
-		go func() { // it may take long
+		go func() { // in the background, so that a slow store does not delay stopping
 			defer close(looked)
 			locks, err = w.look()
 		}()
@@ -87,11 +88,11 @@ func (w *watcher) end() error {
 	return nil
 }
 
-// waitersAsked limits for how many locks a look counts the waiters, because each takes a
-// request.
+// waitersAsked is the maximum number of locks whose waiters one poll counts, because each count takes
+// a request.
 const waitersAsked = 100
 
-// look returns the locks that are held.
+// look polls the store, and returns the locks that are held.
 func (w *watcher) look() (map[string]lockSeen, error) {
 	locks := map[string]lockSeen{}
 	for _, prefix := range w.prefixes {
@@ -117,7 +118,7 @@ func (w *watcher) look() (map[string]lockSeen, error) {
 func (w *watcher) list(prefix string, locks map[string]lockSeen) error {
 	return w.each(prefix, func(h pawl.Holder, err error) bool {
 		l := locks[h.Key]
-		known := slices.ContainsFunc(l.holders, func(o pawl.Holder) bool { return o.ID == h.ID }) // by another prefix
+		known := slices.ContainsFunc(l.holders, func(o pawl.Holder) bool { return o.ID == h.ID }) // an overlapping prefix may already have listed it
 		switch {
 		case err != nil:
 			l.bad = storeerror.Reason(err)
@@ -159,7 +160,7 @@ func (w *watcher) reportChanges(locks map[string]lockSeen, err error) error {
 	return nil
 }
 
-// compare tells what has become of the lock key.
+// compare prints the events for the changes of the lock key from old to now.
 func (w *watcher) compare(key string, old, now lockSeen) error {
 	if now.bad != "" {
 		if old.bad == "" {
@@ -167,7 +168,7 @@ func (w *watcher) compare(key string, old, now lockSeen) error {
 				return err
 			}
 		}
-		if len(now.holders) == 0 { // they may hold still
+		if len(now.holders) == 0 { // keep the previous holders, because they may still hold the lock
 			now.holders = old.holders
 			w.seen[key] = now
 			return nil

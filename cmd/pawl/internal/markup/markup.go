@@ -1,5 +1,5 @@
-// Package markup writes HTML without templates. With html/template the linker keeps every
-// method of every type, and the program is a third larger.
+// Package markup writes HTML without templates. Importing html/template makes the linker keep every
+// method of every type, which makes the binary a third larger.
 package markup
 
 import (
@@ -11,12 +11,12 @@ import (
 // A Page is HTML that is being written. Its zero value is empty.
 type Page struct{ strings.Builder }
 
-// Printf writes format. The arguments become text, which can't end an element or a quoted
-// attribute. Only the verbs %s, %d and %v are for them.
+// Printf appends formatted HTML. It escapes the arguments, so that they can't end an element or a
+// quoted attribute. Use only the verbs %s, %d and %v.
 func (p *Page) Printf(format string, args ...any) {
 	for i, arg := range args {
 		switch arg.(type) {
-		case int, uint64, float64: // no text
+		case int, uint64, float64: // numbers need no escaping
 		default:
 			args[i] = html.EscapeString(fmt.Sprint(arg))
 		}

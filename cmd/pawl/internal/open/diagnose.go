@@ -16,11 +16,11 @@ import (
 )
 
 // DiagnoseConnection finds out why a store can't be reached. If the URL is wrong about TLS, the error
-// wraps driver.ErrUnsupported. If the server refuses every client that connects, Look
-// returns the reason. It returns nil if it finds nothing within limit.
+// wraps driver.ErrUnsupported. If the server rejects every client that connects, the error gives the
+// reason. It returns nil if it finds nothing within limit.
 //
-// A client library does not tell: with TLS on one side alone there is no answer, or the
-// connection ends.
+// Client libraries don't report these causes: if only one side uses TLS, there is no response, or the
+// connection is closed.
 func DiagnoseConnection(ctx context.Context, u *storeurl.URL, limit time.Duration) error {
 	if u.Dial != nil || len(u.Hosts) == 0 || StoreOf(u).Greeting == "" {
 		return nil
@@ -44,7 +44,8 @@ func DiagnoseConnection(ctx context.Context, u *storeurl.URL, limit time.Duratio
 	return nil
 }
 
-// lookTLS looks what a server makes of a client that speaks TLS.
+// lookTLS tries a TLS handshake with h. It returns an error if the result contradicts the URL's
+// scheme, or the certificate is not trusted.
 func lookTLS(ctx context.Context, u *storeurl.URL, h storeurl.Host, config *tls.Config) error {
 	config.ServerName = h.Name
 	config.InsecureSkipVerify = config.InsecureSkipVerify || !u.Secure()
@@ -70,12 +71,13 @@ func lookTLS(ctx context.Context, u *storeurl.URL, h storeurl.Host, config *tls.
 
 const noTLS = "%s does not use TLS: write %s:// in place of %s:// and omit ?ca=, or use the server's TLS port"
 
-// misfit is the error for the wrong one of two schemes.
+// misfit returns the error for a URL whose scheme is wrong about TLS. The format takes the host, the
+// right scheme and the URL's scheme.
 func misfit(u *storeurl.URL, format string, h storeurl.Host) error {
 	return fmt.Errorf("%w: "+format, driver.ErrUnsupported, h, otherScheme(u), u.Scheme)
 }
 
-// otherScheme is that of the same servers with TLS in place of none, or the reverse.
+// otherScheme returns the TLS variant of u's scheme, or the plaintext variant if u uses TLS.
 func otherScheme(u *storeurl.URL) string {
 	if u.Secure() {
 		return u.Kind().Name
@@ -83,7 +85,8 @@ func otherScheme(u *storeurl.URL) string {
 	return u.Kind().TLSName
 }
 
-// lookPlain looks what a server answers to a client that speaks no TLS.
+// lookPlain sends h a plaintext greeting. It returns an error if the server is at its connection
+// limit, or responds although the URL expects TLS.
 func lookPlain(ctx context.Context, u *storeurl.URL, h storeurl.Host) error {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", h.Addr())
 	if err != nil {
@@ -91,11 +94,11 @@ func lookPlain(ctx context.Context, u *storeurl.URL, h storeurl.Host) error {
 	}
 	defer conn.Close()
 	deadline, _ := ctx.Deadline()
-	_ = conn.SetDeadline(deadline) // a connection that has ended has no answer
+	_ = conn.SetDeadline(deadline) // fails only if the connection is closed, and then the read returns nothing
 	question := StoreOf(u).Greeting
-	_, _ = conn.Write([]byte(question)) // it may have said all it has to say already
+	_, _ = conn.Write([]byte(question)) // even if this fails, the server may already have sent an error message
 	answer, _ := bufio.NewReader(conn).ReadString('\n')
-	if strings.HasPrefix(answer, "\x15") || strings.Contains(answer, " 400 ") { // a refusal of TLS, or of HTTP
+	if strings.HasPrefix(answer, "\x15") || strings.Contains(answer, " 400 ") { // a TLS alert, or an HTTPS server's rejection of plain HTTP
 		return nil
 	}
 	switch full := StoreOf(u).Full; {

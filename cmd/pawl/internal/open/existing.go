@@ -12,8 +12,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Existing opens u for a command that acquires nothing. It does not create the store:
-// until somebody else has, all its locks are free.
+// Existing opens u for a command that acquires no locks. It does not create the store. Until another
+// process does, all locks appear free.
 func Existing(u *storeurl.URL) (driver.Backend, error) {
 	if unmade := StoreOf(u).Unmade; unmade == nil || !unmade(u) {
 		return u.Open()
@@ -21,13 +21,13 @@ func Existing(u *storeurl.URL) (driver.Backend, error) {
 	return &awaited{Backend: memory.New(nil), url: u}, nil
 }
 
-// An awaited store did not exist when it was opened.
+// An awaited is the backend for a store that did not exist when it was opened.
 type awaited struct {
-	driver.Backend // stays empty
+	driver.Backend // an empty in-memory store, used until the real one exists
 	url            *storeurl.URL
 
 	mu   sync.Mutex
-	made driver.Backend // guarded by mu: the store, once it exists
+	made driver.Backend // guarded by mu: the real store, once it exists
 }
 
 func (a *awaited) now() (_ driver.Backend, err error) {
@@ -47,7 +47,7 @@ func (*awaited) Acquire(context.Context, driver.Claim) (driver.Grant, error) {
 	return driver.Grant{}, fmt.Errorf("%w: the store was opened read-only", driver.ErrUnsupported)
 }
 
-// Traits implements driver.Backend. A store that does not exist has no name and no promises.
+// Traits implements driver.Backend. A store that does not exist has no name and gives no guarantees.
 func (*awaited) Traits() driver.Traits { return driver.Traits{} }
 
 // Inspect implements driver.Backend.

@@ -19,7 +19,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Stores returns all stores, in the order of the help. Each has a folder in ../stores.
+// Stores returns all kinds of stores, in the order in which the help lists them. Their packages are in
+// ../stores.
 func Stores() []doctor.Store {
 	return []doctor.Store{
 		file.Store(), redis.Store(), etcd.Store(), zookeeper.Store(), nats.Store(), kubernetes.Store(), s3.Store(),
@@ -30,7 +31,7 @@ func Stores() []doctor.Store {
 // Default returns the store that is used without a URL.
 func Default() (*storeurl.URL, error) { return file.Default() }
 
-// Parse takes the URL of any store apart. Its errors never show a password.
+// Parse parses the URL of any kind of store. Its errors never contain a password.
 func Parse(raw string) (*storeurl.URL, error) {
 	var openers []storeurl.Opener
 	for _, s := range Stores() {
@@ -39,7 +40,7 @@ func Parse(raw string) (*storeurl.URL, error) {
 	return storeurl.Parse(raw, openers...)
 }
 
-// StoreOf returns the store of a URL that Parse has made.
+// StoreOf returns the kind of store that u names. The URL must come from [Parse].
 func StoreOf(u *storeurl.URL) doctor.Store {
 	all := Stores()
 	return all[slices.IndexFunc(all, func(s doctor.Store) bool { return slices.Contains(s.Schemes, u.Kind()) })]
@@ -50,7 +51,7 @@ func SecretParameter(u *storeurl.URL) bool {
 	return slices.ContainsFunc(StoreOf(u).Parameters, func(p storeurl.Parameter) bool { return p.Variable != "" && u.Get(p.Name) != "" })
 }
 
-// Secrets returns the variables that may have a password in them.
+// Secrets returns the names of the environment variables that may contain a store's password.
 func Secrets() (names []string) {
 	for _, s := range Stores() {
 		names = append(names, s.PasswordVariables...)
@@ -81,7 +82,7 @@ func Checks() (all []doctor.Check) {
 	return append(all, doctor.Checks()...)
 }
 
-// Explain returns the check with an ID, in whatever case it was typed.
+// Explain returns the check with the given ID, ignoring case.
 func Explain(id string) (doctor.Check, bool) {
 	for _, c := range Checks() {
 		if strings.EqualFold(c.ID, id) {

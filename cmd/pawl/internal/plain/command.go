@@ -14,8 +14,8 @@ func Command(words ...string) string {
 	return strings.Join(quoted, " ")
 }
 
-// LockCommand returns the command line of a command of pawl for the lock key. A key that looks
-// like a flag comes last, after a --.
+// LockCommand returns the command line that runs a pawl subcommand on the lock key. If the key looks
+// like a flag, it comes last, after "--".
 func LockCommand(command, key string, flags ...string) string {
 	if strings.HasPrefix(key, "-") {
 		return Command(slices.Concat([]string{"pawl", command}, flags, []string{"--", key})...)

@@ -1,5 +1,5 @@
-// Package plain puts foreign text, durations and numbers into words that are
-// safe to print on a terminal.
+// Package plain formats untrusted text, durations and numbers so that they are safe to print on a
+// terminal.
 package plain
 
 import (
@@ -11,9 +11,8 @@ import (
 	"unicode/utf8"
 )
 
-// Text returns s with everything that is not printable escaped, as in a Go string. Other
-// people write the names in a store, and the reader's terminal would carry out an escape
-// sequence in them.
+// Text returns s with all non-printable characters escaped, as in a Go string. Names in a store come
+// from other users, and a terminal would execute an escape sequence in them.
 func Text(s string) string {
 	if !strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) || r == utf8.RuneError }) {
 		return s
@@ -93,7 +92,7 @@ func Ordinal(n int) string {
 	return strconv.Itoa(n) + suffix
 }
 
-// Count returns n things by name, with an s unless there is one.
+// Count returns n followed by the noun thing if n is 1, and by plural otherwise.
 func Count(n int, thing, plural string) string {
 	if n == 1 {
 		return "1 " + thing
@@ -101,7 +100,8 @@ func Count(n int, thing, plural string) string {
 	return strconv.Itoa(n) + " " + plural
 }
 
-// JSON returns compact JSON with what is not printable escaped. It decodes to the same.
+// JSON escapes the non-printable characters in b, which must be compact JSON. The result decodes to
+// the same value.
 func JSON(b []byte) []byte {
 	safe := make([]byte, 0, len(b))
 	for _, r := range string(b) {
@@ -116,7 +116,7 @@ func JSON(b []byte) []byte {
 	return safe
 }
 
-// QuoteAll returns the names of locks to print: "a", "b" and "c".
+// QuoteAll formats keys as a quoted list: "a", "b" and "c".
 func QuoteAll(keys []string) string {
 	text := ""
 	for i, key := range keys {

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Sprintf is [fmt.Sprintf] for a message. It leaves out the middle of very long lines in its
-// arguments, because an argument may repeat all that the user has typed.
+// Sprintf is like [fmt.Sprintf], but omits the middle of very long lines in its arguments. Use it for
+// messages, in which an argument may echo the user's entire input.
 func Sprintf(format string, args ...any) string {
 	short := make([]any, len(args))
 	for i, arg := range args {
@@ -23,7 +23,7 @@ func Sprintf(format string, args ...any) string {
 }
 
 func shorten(text string) string {
-	const longest, kept = 2000, 250 // bytes of a line, and of each end of a longer one
+	const longest, kept = 2000, 250 // in bytes: the longest line that stays whole, and how much of each end of a longer one is kept
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
 		if len(line) > longest {

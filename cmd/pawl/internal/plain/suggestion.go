@@ -1,8 +1,9 @@
 package plain
 
-// Suggestion returns what was probably meant by name.
+// Suggestion returns a "do you mean" suffix for a message, with the entry of known that is closest to
+// name. It returns "" if none is close.
 func Suggestion(name string, known []string) string {
-	best, least := "", 4 // more than three letters apart is another word
+	best, least := "", 4 // more than three edits is not a typo
 	for _, k := range known {
 		if d := distance(name, k); d < least {
 			best, least = k, d
@@ -14,8 +15,7 @@ func Suggestion(name string, known []string) string {
 	return "; do you mean " + best + "?"
 }
 
-// distance returns how many letters have to be changed, added or removed to get
-// from a to b.
+// distance returns the Levenshtein distance between a and b, in bytes.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

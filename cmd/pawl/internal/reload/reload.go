@@ -1,15 +1,15 @@
-// Package reload keeps what a server has read from files, and reads it again on demand.
+// Package reload holds values that a server reads from files, and rereads them on demand.
 package reload
 
 import "sync/atomic"
 
-// A Value is the last good result of Read. Requests may use it while it is loaded.
+// A Value holds the latest successful result of Read. Get is safe to call concurrently with Load.
 type Value[T any] struct {
 	Read func() (*T, error)
 	last atomic.Pointer[T]
 }
 
-// Load calls Read. If that fails, v stays as it is.
+// Load calls Read and stores the result. If Read fails, v keeps its previous value.
 func (v *Value[T]) Load() error {
 	next, err := v.Read()
 	if err == nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/pawlock/pawl/internal/textfile"
 )
 
-// TLS returns the configuration of a server, and a function that loads its certificate from
-// two PEM files. Call that before the first connection, and when the files have changed.
+// TLS returns a server's TLS configuration, and a function that loads its certificate and key from PEM
+// files. Call that function before the first connection, and whenever the files have changed.
 func TLS(certFile, keyFile string) (*tls.Config, func() error) {
 	v := &Value[tls.Certificate]{Read: func() (*tls.Certificate, error) {
 		pair, err := textfile.KeyPair(certFile, keyFile)

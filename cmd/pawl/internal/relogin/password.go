@@ -20,16 +20,16 @@ const (
 // A Password is the last answer of a source that is too costly to ask for each connection.
 type Password struct {
 	ask    func(context.Context) (string, error)
-	ctx    context.Context // ends with Close
+	ctx    context.Context // Close cancels it
 	cancel context.CancelFunc
 
 	mu       sync.Mutex
 	value    string        // guarded by mu
-	asking   chan struct{} // guarded by mu: closed when the last question has ended; nil before the first
-	busy     bool          // guarded by mu: a question is under way
-	next     time.Time     // guarded by mu: no question before this
-	pause    time.Duration // guarded by mu: after the next question
-	accepted bool          // guarded by mu: the store has taken value
+	asking   chan struct{} // guarded by mu: closed when the latest call of ask has returned; nil before the first
+	busy     bool          // guarded by mu: a call of ask is pending or running
+	next     time.Time     // guarded by mu: the earliest time for the next call of ask
+	pause    time.Duration // guarded by mu: the backoff after the next call of ask
+	accepted bool          // guarded by mu: the store has accepted value
 }
 
 // New returns a password that begins as value, which the source has just given.

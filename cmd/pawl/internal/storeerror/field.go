@@ -8,8 +8,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Worded returns the text of err. If that names a field of the Go library, it names what a user
-// of the program has typed instead.
+// Worded returns the message of err. If that names a field of the Go library, it substitutes what a
+// CLI user knows, such as --ttl for TTL.
 func Worded(err error) string {
 	invalid, ok := errors.AsType[*driver.FieldError](err)
 	if !ok {

@@ -22,7 +22,7 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// FirstResponseTimeout is how long the first answer of a store may take.
+// FirstResponseTimeout is how long the CLI waits for a store's first response.
 const FirstResponseTimeout = 6 * time.Second
 
 // Denied reports whether err says that the caller has no permission.
@@ -37,7 +37,7 @@ func Denied(err error) bool {
 	return ok
 }
 
-// denial reports whether a store says with text that it does not permit something.
+// denial reports whether text is some store's permission error, and returns the advice for it.
 func denial(text string) (advice string, ok bool) {
 	for _, s := range open.Stores() {
 		for words, advice := range s.Denials {
@@ -49,13 +49,15 @@ func denial(text string) (advice string, ok bool) {
 	return "", false
 }
 
-// Outage reports whether err may pass: the store can't be reached, or refuses for now.
+// Outage reports whether err may be temporary: the store is unreachable, or is rejecting requests for
+// now.
 func Outage(err error) bool {
 	lasting := []error{pawl.ErrLost, pawl.ErrHeld, pawl.ErrInvalid, pawl.ErrUnsupported}
 	return err != nil && !Denied(err) && !slices.ContainsFunc(lasting, func(kind error) bool { return errors.Is(err, kind) })
 }
 
-// Cause returns what a look at the servers of u tells of err, or nil.
+// Cause probes the servers of u for the cause of err, if that is an outage or a certificate error. It
+// returns nil if it finds none.
 func Cause(u *storeurl.URL, err error) error {
 	if !Outage(err) && !errors.As(err, new(*tls.CertificateVerificationError)) {
 		return nil
@@ -63,8 +65,8 @@ func Cause(u *storeurl.URL, err error) error {
 	return open.DiagnoseConnection(context.Background(), u, time.Second)
 }
 
-// Reason returns the innermost text of an error of a store, because our message already
-// has the rest.
+// Reason returns only the root cause of a store's error, because the CLI's message already gives the
+// context.
 func Reason(err error) string {
 	var invalid *driver.FieldError
 	if errors.As(err, &invalid) {
@@ -78,14 +80,14 @@ func Reason(err error) string {
 	var operation *net.OpError
 	var number syscall.Errno
 	var advised interface{ Advised() }
-	var at string // the URL of Kubernetes or S3 need not name the server
+	var at string // the server's host, which a Kubernetes or S3 store URL may not show
 	if request, ok := errors.AsType[*url.Error](err); ok {
 		if u, err := url.Parse(request.URL); err == nil && u.Host != "" {
 			at = " (" + u.Host + ")"
 		}
 	}
 	switch {
-	case errors.As(err, &advised): // the store has said what to do
+	case errors.As(err, &advised): // the message includes advice, so keep all of it
 	case storehttp.Busy(err):
 		busy, _ := errors.AsType[*storehttp.Answer](err)
 		return busy.Error()
@@ -95,12 +97,12 @@ func Reason(err error) string {
 		return "i/o timeout" + at
 	case errors.As(err, &operation) && errors.As(err, &number):
 		return strings.TrimSuffix(number.Error(), ".") + at // Windows writes whole sentences
-	case errors.As(err, &operation) && !errors.Is(err, fs.ErrPermission): // a denial has advice
+	case errors.As(err, &operation) && !errors.Is(err, fs.ErrPermission): // a permission error continues below, to keep its advice
 		return operation.Err.Error() + at
 	}
 	text := strings.TrimSuffix(strings.Join(strings.Fields(err.Error()), " "), ".") // some errors have several lines
 	for _, kind := range []error{driver.ErrRefused, driver.ErrUnsupported, fs.ErrPermission} {
-		text = strings.TrimPrefix(text, kind.Error()+": ") // the exit code says so
+		text = strings.TrimPrefix(text, kind.Error()+": ") // the exit code already conveys the kind of error
 	}
 	if advice, _ := denial(text); advice != "" {
 		text += ": " + advice

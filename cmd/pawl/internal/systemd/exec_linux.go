@@ -12,12 +12,13 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 )
 
-// execWord is the first argument of a pawl that is to become the command.
+// execWord is the first argument of a pawl process whose only job is to exec the command.
 const execWord = "exec-with-own-pid"
 
-// withOwnPID returns a command that sets variables to its process ID, and then becomes c.
-// Go runs no code between fork and exec, and nobody knows the ID before the fork. So a second
-// pawl starts in the command's place. /proc/self/exe is this program even after an upgrade.
+// withOwnPID wraps c, so that the environment variables named in variables contain the command's own
+// process ID. The ID is unknown before the fork, and Go runs no code between fork and exec. The
+// wrapper is therefore a second pawl process, which sets the variables and then execs c. It is started
+// as /proc/self/exe, which is this binary even after an upgrade.
 func withOwnPID(c proc.Command, variables []string) proc.Command {
 	if len(variables) > 0 {
 		c.Args = append([]string{"pawl", execWord, strings.Join(variables, ","), c.Path}, c.Args...)
@@ -26,8 +27,9 @@ func withOwnPID(c proc.Command, variables []string) proc.Command {
 	return c
 }
 
-// Exec becomes the command, if args are those of a pawl that [Service.Prepare] has put in its place.
-// It returns nil for other args, and a [*proc.StartError] if the command can't be started.
+// Exec replaces this process with the command, if args are those of the wrapper that [Service.Prepare]
+// sets up. It returns nil for any other args, and a [*proc.StartError] if the command can't be
+// started.
 func Exec(args []string) error {
 	if len(args) < 4 || args[0] != execWord {
 		return nil
@@ -36,8 +38,8 @@ func Exec(args []string) error {
 	for name := range strings.SplitSeq(args[1], ",") {
 		env = append(without(env, name), name+"="+strconv.Itoa(os.Getpid()))
 	}
-	// The command must die with the first pawl. Only the first thread has that setting, and exec
-	// keeps only the calling thread.
+	// The command must die with the parent pawl process. Only the main thread has inherited the
+	// parent-death signal, and exec keeps only the calling thread, so set it on this thread.
 	runtime.LockOSThread()
 	err := unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(syscall.SIGKILL), 0, 0, 0)
 	if err == nil {

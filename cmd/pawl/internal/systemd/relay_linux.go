@@ -13,18 +13,19 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 )
 
-// relayTimeout bounds the wait for a systemd that does not read.
+// relayTimeout limits how long the relay waits if systemd does not read its messages.
 const relayTimeout = 10 * time.Second
 
-// A relay takes the notifications of the command, and sends them to systemd as its own.
+// A relay receives the command's sd_notify messages, and forwards them to systemd from this process.
 type relay struct {
 	conn    *net.UnixConn
 	systemd *net.UnixAddr
 	ended   chan struct{} // closed when pass has returned
 }
 
-// openRelay returns nil if socket is no Unix socket. The relay's own socket has an abstract name,
-// so the command also reaches it with a read-only file system, or after it has changed its user.
+// openRelay starts a relay to systemd's socket, or returns nil if that is not a Unix socket address.
+// The relay listens on an abstract socket, which the command can reach even on a read-only file system
+// or after it has switched users.
 func openRelay(socket string) (*relay, error) {
 	if !strings.HasPrefix(socket, "/") && !strings.HasPrefix(socket, "@") {
 		return nil, nil
@@ -42,7 +43,7 @@ func openRelay(socket string) (*relay, error) {
 	return r, nil
 }
 
-// askForSenders makes the kernel name the sender of each message.
+// askForSenders makes the kernel attach the sender's credentials to each message.
 func askForSenders(conn *net.UnixConn) error {
 	raw, err := conn.SyscallConn()
 	if err != nil {
@@ -57,11 +58,12 @@ func askForSenders(conn *net.UnixConn) error {
 
 func (r *relay) address() string { return r.conn.LocalAddr().String() }
 
-// pass passes messages on until close sends its empty one. Files go along, because systemd-notify
-// waits until systemd has closed one, and services keep their sockets in systemd that way.
+// pass forwards messages until it receives the empty one that close sends. It also forwards attached
+// file descriptors: systemd-notify waits until systemd has closed one, and services use them to store
+// their sockets in systemd.
 func (r *relay) pass() {
 	defer close(r.ended)
-	const maxFiles = 253 // of one message, in Linux
+	const maxFiles = 253 // Linux's limit on the descriptors in one message
 	text, control := make([]byte, 64<<10), make([]byte, unix.CmsgSpace(unix.SizeofUcred)+unix.CmsgSpace(4*maxFiles))
 	for {
 		n, controls, _, _, err := r.conn.ReadMsgUnix(text, control)
@@ -82,7 +84,7 @@ func (r *relay) pass() {
 }
 
 func parseControl(control []byte) (sender *unix.Ucred, files []int) {
-	messages, _ := unix.ParseSocketControlMessage(control) // the kernel wrote them
+	messages, _ := unix.ParseSocketControlMessage(control) // can't fail, because the kernel wrote them
 	for _, m := range messages {
 		if credentials, err := unix.ParseUnixCredentials(&m); err == nil {
 			sender = credentials
@@ -93,8 +95,9 @@ func parseControl(control []byte) (sender *unix.Ucred, files []int) {
 	return sender, files
 }
 
-// trusted reports whether sender may speak for the service. Anybody can write to an abstract
-// socket. Root and our own user could also kill this process.
+// trusted reports whether sender may send notifications for the service. The check is needed because
+// anybody can write to an abstract socket. Besides descendants, root and this process's user are
+// trusted, because they could kill this process anyway.
 func trusted(sender *unix.Ucred) bool {
 	return sender != nil && (sender.Uid == 0 || int(sender.Uid) == os.Getuid() || proc.Descends(int(sender.Pid)))
 }
@@ -112,7 +115,8 @@ func withoutMainPID(message []byte) (kept []byte) {
 
 func (r *relay) send(message string) { r.sendWithFiles([]byte(message), nil) }
 
-// sendWithFiles ignores errors, as services do: the work goes on without systemd.
+// sendWithFiles sends a message to systemd, with file descriptors attached. It ignores errors, as
+// services do, because the command can continue without systemd.
 func (r *relay) sendWithFiles(message []byte, files []int) {
 	if len(message) == 0 {
 		return
@@ -125,7 +129,7 @@ func (r *relay) sendWithFiles(message []byte, files []int) {
 	_, _, _ = r.conn.WriteMsgUnix(message, rights, r.systemd)
 }
 
-// close waits until the messages that have arrived are passed on.
+// close waits until the messages received so far are forwarded, and then closes the socket.
 func (r *relay) close() {
 	_ = r.conn.SetWriteDeadline(time.Now().Add(relayTimeout))
 	if _, err := r.conn.WriteTo(nil, r.conn.LocalAddr()); err == nil {

@@ -18,7 +18,7 @@ const (
 	minToken = 20
 )
 
-// A line is NAME:VALUE, with any blanks around the colon.
+// A line is one NAME:VALUE entry of a file. The name and the value keep any spaces around the colon.
 type line struct {
 	number      int
 	name, value string
@@ -53,14 +53,14 @@ func lineError(lines []line, at line, err error) error {
 	return fmt.Errorf("line %d %w", at.number, err)
 }
 
-// A secret is how a user logs in.
+// A secret is a user's credential: a password hash, or a token.
 type secret struct {
-	hash   []byte   // of a password, by bcrypt
-	tokens []string // digests: of the text after the colon, and of that without blanks and comment
+	hash   []byte   // the password's bcrypt hash
+	tokens []string // digests of the token: as written after the colon, and without surrounding spaces and comment
 }
 
-// readUsers reads the file of users. Each line has a name, a colon, and either the hash of a
-// password, as htpasswd -B writes it, or a token. The errors never have a secret in them.
+// readUsers reads the --users file. Each line has a name, a colon, and either a password hash, as
+// htpasswd -B writes it, or a token. Its errors never contain a secret.
 func (l *Login) readUsers() error {
 	lines, err := readLines(l.config.File)
 	if err != nil {
@@ -72,7 +72,8 @@ func (l *Login) readUsers() error {
 		spellings[strings.TrimSpace(at.name)]++
 	}
 	for _, at := range lines {
-		// Blanks before the colon count only where they tell users apart.
+		// Trim the name, unless its spaces distinguish it from another user or --operators spells it
+		// with them.
 		if name := strings.TrimSpace(at.name); spellings[name] == 1 && !slices.Contains(l.config.Operators, at.name) {
 			at.name = name
 		}
@@ -83,8 +84,9 @@ func (l *Login) readUsers() error {
 	return nil
 }
 
-// addUser adds the user of a line. A token may have blanks and a # in it, so all the text after
-// the colon is a token. So is that text without its comment, if enough of it is left.
+// addUser adds the user that a line defines. A token may contain spaces and #, so the whole text after
+// the colon is accepted as a token. That text without its spaces and trailing comment is accepted too,
+// if it is still long enough.
 func (l *Login) addUser(at line) error {
 	clean := strings.TrimSpace(at.value)
 	if words := strings.Fields(clean); len(words) > 1 && words[1][0] == '#' {
@@ -130,7 +132,7 @@ func (l *Login) addUser(at line) error {
 	return nil
 }
 
-// otherHash reports whether s begins as the hashes of htpasswd do.
+// otherHash reports whether s begins like one of the hash formats of htpasswd.
 func otherHash(s string) bool { return s[0] == '$' || s[0] == '{' }
 
 func (l *Login) warn(at line, text string) {

@@ -13,14 +13,14 @@ import (
 	"github.com/pawlock/pawl/serve"
 )
 
-// rights are what a user may do, and to which keys.
+// rights are a user's role, and the key prefixes to which it applies.
 type rights struct {
 	role     serve.Role
 	prefixes []string
 	line     int
 }
 
-// others stands for the users who have no line in the file of rights.
+// others is the name in the --rights file that matches all users who have no line of their own.
 const others = "*"
 
 // readRights reads lines of the form NAME: ROLE PREFIX...
@@ -66,7 +66,7 @@ func parseRights(text string) (rights, error) {
 	return rights{}, errNoRights
 }
 
-// split returns the words of text before its comment. A word may be in double quotes.
+// split splits text into words, up to a comment. A word may be in double quotes.
 func split(text string) (words []string, err error) {
 	if !utf8.ValidString(text) {
 		return nil, errors.New("is not UTF-8: convert the file")
@@ -102,13 +102,14 @@ func (l *Login) rightsOf(user string) rights {
 	return rights{role: serve.Operator, prefixes: []string{""}}
 }
 
-// Prefixes returns how the keys of user begin.
+// Prefixes returns the prefixes of the keys that user may access.
 func (l *Login) Prefixes(user string) []string { return l.rightsOf(user).prefixes }
 
-// Mismatch returns an error if a name has rights and is no user, or the other way round. That
-// may be a typing error. It must not stop a reload, or a user who was removed would stay.
+// Mismatch returns an error if --operators or --rights names an unknown user, or if a user has no
+// role. Either may be a typo. The error must not block a reload, or a user who was removed would keep
+// access.
 func (l *Login) Mismatch() error {
-	if l.config.Header == "" { // a proxy may name others
+	if l.config.Header == "" { // a proxy may name users who are not in the file
 		for _, name := range l.config.Operators {
 			if name != "" && !l.has(name) {
 				return fmt.Errorf("--users %q has no user %q: add the user, or correct --operators", l.config.File, name)

@@ -23,32 +23,32 @@ import (
 	"github.com/pawlock/pawl/serve"
 )
 
-// Config has the flags of pawl serve that say who its users are. Any may be empty.
+// Config has the flags of pawl serve that define its users. Each may be empty.
 type Config struct {
-	File      string   // with names and secrets
-	Header    string   // in which a proxy on this machine names the user
-	Operators []string // the users who may change locks; nil for all
-	Rights    string   // a file with roles and prefixes, in place of Operators
+	File      string   // the file with user names and secrets
+	Header    string   // the HTTP header in which a proxy on this machine names the user
+	Operators []string // the users who may change locks; nil means all users
+	Rights    string   // the file with roles and prefixes, an alternative to Operators
 }
 
-// A Login finds out which user sends a request to pawl serve, and what the user may do.
+// A Login authenticates requests to pawl serve, and determines each user's permissions.
 type Login struct {
-	Warnings []string // about lines that may not mean what their author thinks
+	Warnings []string // about lines that may not mean what their author intended
 
 	config Config
 	users  map[string]secret // by name
-	bearer map[string]string // by the digest of a token: the name of its user
-	decoy  []byte            // the hash of any password
-	rights map[string]rights // by name; nil without a file
+	bearer map[string]string // maps a token's digest to its user's name
+	decoy  []byte            // some user's password hash, checked for an unknown user to take the same time
+	rights map[string]rights // by name; nil without a --rights file
 
-	key  []byte        // of the digests, drawn at the start
-	busy chan struct{} // has room for one check of a password
+	key  []byte        // the random HMAC key for digests
+	busy chan struct{} // a semaphore that allows one bcrypt check at a time
 
 	mu    sync.Mutex
-	known map[string]string // guarded by mu; by user: the digest of the password that was right
+	known map[string]string // guarded by mu; by user, the digest of the password that was last verified
 }
 
-// Load reads the files of c.
+// Load reads the files that c names.
 func Load(c Config) (*Login, error) {
 	l := &Login{config: c, key: make([]byte, sha256.Size), busy: make(chan struct{}, 1), known: map[string]string{}}
 	_, _ = rand.Read(l.key) // it never fails
@@ -65,7 +65,7 @@ func Load(c Config) (*Login, error) {
 	return l, nil
 }
 
-// required reports whether users have to say who they are.
+// required reports whether requests must be authenticated.
 func (l *Login) required() bool { return l.users != nil || l.config.Header != "" }
 
 func (l *Login) has(user string) bool {
@@ -89,7 +89,8 @@ func (l *Login) user(r *http.Request) (string, bool) {
 	if !l.required() {
 		return "", true
 	}
-	// The name comes first. The proxy may also pass on the password that it has checked.
+	// The proxy's header takes precedence, because the proxy may also forward a password that it has
+	// checked.
 	if name := l.named(r); name != "" {
 		return name, true
 	}
@@ -109,8 +110,8 @@ func (l *Login) user(r *http.Request) (string, bool) {
 	return "", false
 }
 
-// named returns the user that a proxy on this machine names, empty if it names none. Another
-// machine could write any name into the header.
+// named returns the user name from the proxy's header, or "" if there is none. It trusts only loopback
+// connections, because a remote client could put any name in the header.
 func (l *Login) named(r *http.Request) string {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	names := r.Header.Values(l.config.Header)
@@ -120,11 +121,11 @@ func (l *Login) named(r *http.Request) string {
 	return names[0]
 }
 
-// check reports whether password is that of user, or the user's token.
+// check reports whether password is the password or the token of user.
 //
-// A check with bcrypt takes a processor for a twentieth of a second. So the server remembers
-// a password that was right, and checks the others one at a time. A client that tries many
-// passwords does not slow down the users who are known.
+// A bcrypt check takes about 50 ms of CPU time. The server therefore caches a verified password, and
+// checks all others one at a time, so a client that guesses passwords does not slow down users who
+// have already logged in.
 func (l *Login) check(ctx context.Context, user, password string) bool {
 	digest := l.digest(password)
 	if l.knows(user, digest) {
@@ -136,13 +137,13 @@ func (l *Login) check(ctx context.Context, user, password string) bool {
 	case <-ctx.Done():
 		return false
 	}
-	if l.knows(user, digest) { // from a request that was ahead of this one
+	if l.knows(user, digest) { // an earlier request may have verified it while this one waited
 		return true
 	}
 	hash := l.users[user].hash
 	exists := hash != nil
 	if !exists {
-		hash = l.decoy // so that the time doesn't tell who exists
+		hash = l.decoy // so that the response time does not reveal whether the user exists
 	}
 	if bcrypt.CompareHashAndPassword(hash, []byte(password)) != nil || !exists {
 		return false
@@ -159,7 +160,8 @@ func (l *Login) knows(user, digest string) bool {
 	return l.known[user] == digest || slices.Contains(l.users[user].tokens, digest)
 }
 
-// digest has a secret key, so the time that a comparison of digests takes tells nothing.
+// digest returns the HMAC of secret. Its key is secret, so the time that comparing two digests takes
+// reveals nothing.
 func (l *Login) digest(secret string) string {
 	h := hmac.New(sha256.New, l.key)
 	h.Write([]byte(secret))

@@ -19,8 +19,8 @@ type HolderJSON struct {
 	Command  string            `json:"command,omitempty"`
 	Reason   string            `json:"reason,omitempty"`
 	Meta     map[string]string `json:"meta,omitempty"`
-	MinHold  int64             `json:"min_hold_ms,omitempty"`    // of run: the lock is kept for so long at least
-	MaxRun   int64             `json:"max_runtime_ms,omitempty"` // of run: the command is stopped after so long
+	MinHold  int64             `json:"min_hold_ms,omitempty"`    // pawl run's --min-hold
+	MaxRun   int64             `json:"max_runtime_ms,omitempty"` // pawl run's --max-runtime
 	Held     bool              `json:"held"`
 	Done     bool              `json:"done,omitempty"` // released, and kept until its lease ends
 	Foreign  bool              `json:"foreign"`
@@ -30,11 +30,11 @@ type HolderJSON struct {
 	Fence    uint64            `json:"fence"`             // 0 if unknown
 	TTL      int64             `json:"ttl_ms"`            // 0 if unknown
 	Age      *int64            `json:"age_ms"`            // null if unknown
-	EndsIn   *int64            `json:"lease_ends_in_ms"`  // null if never
-	Waiting  *int              `json:"waiting,omitempty"` // ls --waiting: for the lock
+	EndsIn   *int64            `json:"lease_ends_in_ms"`  // null if it never expires
+	Waiting  *int              `json:"waiting,omitempty"` // the lock's number of waiters, if pawl ls has counted them
 }
 
-// HolderToJSON converts h.
+// HolderToJSON returns the JSON form of h.
 func HolderToJSON(h pawl.Holder) HolderJSON {
 	j := HolderJSON{
 		Lock: h.Key, ID: h.ID, ShortID: ShortID(h), Label: Label(h), Held: h.Held, Done: h.Done, Foreign: h.Foreign, Mode: Mode(h),
@@ -54,7 +54,7 @@ func HolderToJSON(h pawl.Holder) HolderJSON {
 	return j
 }
 
-// Milliseconds returns nil for a negative d, which stands for unknown.
+// Milliseconds returns d in milliseconds, or nil if d is negative, which means unknown.
 func Milliseconds(d time.Duration) *int64 {
 	if d < 0 {
 		return nil
