@@ -11,8 +11,8 @@ import (
 	"github.com/pawlock/pawl/quorum"
 )
 
-// BenchmarkAcquireRelease is what the quorum itself costs: its nodes are in this
-// process and answer at once.
+// BenchmarkAcquireRelease measures the overhead of the quorum itself: its nodes are in memory, and
+// respond immediately.
 func BenchmarkAcquireRelease(b *testing.B) {
 	for _, n := range []int{3, 5} {
 		b.Run(fmt.Sprintf("nodes=%d", n), func(b *testing.B) {

@@ -14,8 +14,8 @@ import (
 	"github.com/pawlock/pawl/quorum"
 )
 
-// A quorum keeps what it promises with all of its nodes, and with as many as may
-// be dead, from the start or since it was made.
+// The suite runs with all nodes up, and with the largest possible minority down. Dead nodes are down
+// before the quorum is created, and dying nodes go down right after.
 func TestConformance(t *testing.T) {
 	for _, test := range []struct {
 		nodes, dead, dying int
@@ -51,7 +51,7 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// The same with nodes that differ in how fast they are.
+// The nodes differ in latency.
 func TestConformanceOfUnequalNodes(t *testing.T) {
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
@@ -68,7 +68,7 @@ func TestConformanceOfUnequalNodes(t *testing.T) {
 	})
 }
 
-// A cluster is a number of servers in this process.
+// A cluster is a group of in-memory servers.
 type cluster struct{ servers []*server }
 
 func newCluster(t testing.TB, n int) *cluster {
@@ -77,7 +77,7 @@ func newCluster(t testing.TB, n int) *cluster {
 		for _, s := range c.servers {
 			s.set(alive)
 		}
-		time.Sleep(5 * time.Second) // releases that Close did not wait for end by themselves
+		time.Sleep(5 * time.Second) // lets the releases finish that Close did not wait for
 		for _, s := range c.servers {
 			s.busy.Wait()
 		}
@@ -88,7 +88,7 @@ func newCluster(t testing.TB, n int) *cluster {
 	return c
 }
 
-// connect returns a quorum of the servers, over lines of its own.
+// connect returns a new quorum of the servers, and its own connection to each of them.
 func (c *cluster) connect(t testing.TB, o *quorum.Options) (*quorum.Backend, []*line) {
 	var lines []*line
 	var nodes []quorum.Node
@@ -105,7 +105,7 @@ func (c *cluster) connect(t testing.TB, o *quorum.Options) (*quorum.Backend, []*
 	return b, lines
 }
 
-// holds checks which of the servers have an exclusive claim on key.
+// holds checks that exactly the servers with the indexes in want have a claim on key.
 func (c *cluster) holds(t testing.TB, key string, want ...int) {
 	t.Helper()
 	if got := c.having(t, key); !slices.Equal(got, want) {
@@ -113,7 +113,7 @@ func (c *cluster) holds(t testing.TB, key string, want ...int) {
 	}
 }
 
-// having returns which of the servers have an exclusive claim on key.
+// having returns the indexes of the servers that have a claim on key.
 func (c *cluster) having(t testing.TB, key string) (got []int) {
 	t.Helper()
 	for i, s := range c.servers {

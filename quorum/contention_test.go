@@ -11,8 +11,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
-// However many want the key at once, each gets it, and soon: split votes do not
-// go on for ever, and whoever waits is woken.
+// However many clients want the key concurrently, each must get it soon: split votes must not repeat
+// forever, and waiters must be woken.
 func TestEveryWaiterIsServedUnderContention(t *testing.T) {
 	for _, crowd := range []int{2, 10, 50} {
 		t.Run(fmt.Sprint(crowd), func(t *testing.T) {

@@ -12,7 +12,8 @@ import (
 	"github.com/pawlock/pawl/quorum"
 )
 
-// A majority hides a fault at one node of three. With one node down, each fault decides.
+// With all three nodes up, the majority masks a fault at one node. With one node down, every fault
+// affects the outcome.
 func TestEveryFaultAtEveryRequest(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")

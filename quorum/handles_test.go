@@ -12,7 +12,6 @@ import (
 	"github.com/pawlock/pawl/quorum"
 )
 
-// A grant is all that another process needs to go on with a hold.
 func TestAnotherProcessCanResumeAGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 5)
@@ -38,13 +37,12 @@ func TestAnotherProcessCanResumeAGrant(t *testing.T) {
 	})
 }
 
-// A reference works only for the claim, the token and the quorum that it is of.
 func TestAReferenceIsValidOnlyForItsClaimTokenAndQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		p, q := c.process(t, nil), c.process(t, nil)
 		claim := p.take(p.mutex("k"))
-		synctest.Wait() // for the nodes that were not waited for
+		synctest.Wait() // let the requests to the remaining nodes finish
 		other, _ := c.connect(t, &quorum.Options{MaxTTL: 30 * time.Second})
 
 		stranger := q.mutex("k")
@@ -56,7 +54,7 @@ func TestAReferenceIsValidOnlyForItsClaimTokenAndQuorum(t *testing.T) {
 				t.Errorf("Renew with %s: got %v, want ErrLost", what, err)
 			}
 		}
-		_ = q.Release(context.Background(), stranger) // whatever it says, it must not touch the hold
+		_ = q.Release(context.Background(), stranger) // whatever it returns, it must not release the real claim
 		for _, ref := range []string{"x", claim.Grant.Ref + ",0", strings.Replace(claim.Grant.Ref, "1 ", "2 ", 1), strings.Replace(claim.Grant.Ref, ",", ",x", 1)} {
 			bad := claim
 			bad.Grant.Ref = ref
@@ -72,12 +70,12 @@ func TestAReferenceIsValidOnlyForItsClaimTokenAndQuorum(t *testing.T) {
 	})
 }
 
-// The reference does not depend on the order in which a process lists the nodes.
+// A grant's reference must not depend on the order in which a process lists the nodes.
 func TestNodesAreKnownByNameAndNotByOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 5)
 		p := c.process(t, nil)
-		c.servers[0].set(dead) // so that the values differ by node
+		c.servers[0].set(dead) // so that the reference has different values for different nodes
 		claim := p.take(p.mutex("k"))
 		synctest.Wait()
 		c.servers[0].set(alive)
@@ -93,15 +91,15 @@ func TestNodesAreKnownByNameAndNotByOrder(t *testing.T) {
 	})
 }
 
-// A node that may have granted is asked what it has. That tells when it granted, and not what
-// its clock shows now. If the quorum took one for the other, it would believe that somebody has
-// set the clock, and no longer count the node's votes.
+// The quorum inspects a node that may have granted the claim. The response has the time of the grant,
+// not the node's current time. If the quorum confused the two, it would conclude that the node's clock
+// was set, and stop counting its votes.
 func TestAnOldGrantDoesNotMakeAClockWrong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		claim := c.process(t, nil).take(driver.Claim{Key: "k", ID: driver.NewIdentity("p").Next(), Weight: 1, Capacity: 1, TTL: 10 * time.Second})
 		synctest.Wait()
-		claim.Grant.Ref = claim.Grant.Ref[:strings.LastIndexByte(claim.Grant.Ref, ' ')] + " ?,?,?" // as before the nodes have answered
+		claim.Grant.Ref = claim.Grant.Ref[:strings.LastIndexByte(claim.Grant.Ref, ' ')] + " ?,?,?" // the reference before any node has responded
 		time.Sleep(5 * time.Second)
 		q := c.process(t, &quorum.Options{Observer: &quorum.Observer{Trouble: func(node, op string, err error) {
 			t.Errorf("node %s, %s: %v", node, op, err)
@@ -113,8 +111,8 @@ func TestAnOldGrantDoesNotMakeAClockWrong(t *testing.T) {
 	})
 }
 
-// An ID that has run out can get a new grant in another process. Whatever a process remembers of
-// the old grant says nothing about the new one.
+// After a claim has expired, another process can get a new grant for the same ID. What a process
+// remembers about the old grant must not be applied to the new one.
 func TestTwoGrantsOfOneIDAreTwoHolds(t *testing.T) {
 	for _, heard := range []bool{false, true} {
 		for _, renews := range []bool{false, true} {
@@ -130,12 +128,12 @@ func TestTwoGrantsOfOneIDAreTwoHolds(t *testing.T) {
 				}
 				time.Sleep(2 * ttl)
 				next := q.take(claim)
-				synctest.Wait() // for the node that was not waited for
+				synctest.Wait() // let the request to the remaining node finish
 				if heard {
 					loseOld(p)
 				}
 				loseOld(q)
-				_ = q.Release(t.Context(), old) // whatever it says, it must not touch the new grant
+				_ = q.Release(t.Context(), old) // whatever it returns, it must not release the new grant
 				q.take(claim)
 				if renews {
 					p.renew(next)

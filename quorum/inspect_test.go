@@ -11,20 +11,20 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
-// The fast nodes may have a release that the slow ones don't have yet. If the slow nodes
-// answer first, the key must not look held. A claim that may have a majority is shown
-// only if the other nodes don't answer.
+// A release may have reached some nodes and not yet the others. If those others respond first, the key
+// must not appear held. A claim that only may have a majority is shown only if the remaining nodes
+// don't respond.
 func TestAClaimThatWasReleasedIsNotSeen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 5)
 		p, q := c.process(t, nil), c.process(t, nil)
 		claim := p.take(p.mutex("k"))
-		synctest.Wait() // for the nodes that were not waited for
+		synctest.Wait() // let the requests to the remaining nodes finish
 		for _, s := range c.servers[:2] {
 			s.jitter(100 * ms)
 		}
 		p.release(claim)
-		synctest.Wait() // until the slow requests are on their way
+		synctest.Wait() // until the slow requests are in flight
 		for i, s := range c.servers {
 			s.jitter([]time.Duration{0, 0, 0, 20 * ms, 20 * ms}[i])
 		}
@@ -53,7 +53,7 @@ func TestAClaimThatWasReleasedIsNotSeen(t *testing.T) {
 func TestAKeyThatNodesCanNotReadHidesNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
-		c.servers[1].unreadable, c.servers[2].unreadable = "bad", "bad" // of any majority one has it
+		c.servers[1].unreadable, c.servers[2].unreadable = "bad", "bad" // every majority includes one of these two
 		p := c.process(t, nil)
 		p.take(p.mutex("k"))
 		synctest.Wait()
@@ -67,7 +67,8 @@ func TestAKeyThatNodesCanNotReadHidesNoOther(t *testing.T) {
 	})
 }
 
-// If some nodes don't answer, a claim that they may have is shown after a second.
+// If the claim's majority depends on nodes that don't respond, Inspect waits a second for them, and
+// then shows the claim.
 func TestAClaimThatAMajorityMayHaveIsSeen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 5)
@@ -79,13 +80,13 @@ func TestAClaimThatAMajorityMayHaveIsSeen(t *testing.T) {
 		c.servers[1].set(frozen)
 		c.servers[4].set(alive)
 		q.sees(t, time.Second, claim)
-		c.servers[0].set(dead) // and if they are known not to answer, at once
+		c.servers[0].set(dead) // nodes that fail immediately cause no wait
 		c.servers[1].set(dead)
 		q.sees(t, 0, claim)
 	})
 }
 
-// sees checks that Inspect shows claim, and how long it takes.
+// sees checks that Inspect shows claim, and that the call takes exactly want.
 func (p *process) sees(t *testing.T, want time.Duration, claim driver.Claim) {
 	t.Helper()
 	took(t, want, "Inspect", func() {

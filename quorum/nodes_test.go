@@ -18,8 +18,8 @@ import (
 	"github.com/pawlock/pawl/quorum"
 )
 
-// nodes returns n nodes with servers of their own, and what they say of
-// themselves, which may be changed.
+// nodes returns n nodes, each with its own store, and the facts that their probes report. The caller
+// may modify the facts.
 func nodes(n int) ([]quorum.Node, []quorum.Facts) {
 	nodes, facts := make([]quorum.Node, n), make([]quorum.Facts, n)
 	for i := range nodes {
@@ -33,14 +33,13 @@ func nodes(n int) ([]quorum.Node, []quorum.Facts) {
 	return nodes, facts
 }
 
-// New refuses nodes that would break the promise of a majority.
 func TestNewRejectsAnInvalidQuorum(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		nodes int
 		opts  quorum.Options
 		spoil func([]quorum.Node, []quorum.Facts)
-		want  string // in the error; "" for none
+		want  string // text that the error must contain; empty if New must succeed
 	}{
 		{"sound", 3, quorum.Options{}, nil, ""},
 		{"none", 0, quorum.Options{}, nil, "are missing"},
@@ -58,7 +57,7 @@ func TestNewRejectsAnInvalidQuorum(t *testing.T) {
 		{"a TTL too short", 3, quorum.Options{MaxTTL: time.Microsecond}, nil, "require at least"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { // New does not wait long for the last probe
+			synctest.Test(t, func(t *testing.T) { // virtual time, because New waits only briefly for the last probe
 				n, f := nodes(test.nodes)
 				if test.spoil != nil {
 					test.spoil(n, f)
@@ -79,8 +78,6 @@ func TestNewRejectsAnInvalidQuorum(t *testing.T) {
 	}
 }
 
-// All clients of one quorum have one configuration, in whatever order they list
-// its nodes; those with other nodes or another longest TTL have another.
 func TestTheConfigurationIsTheNodesAndTheLongestTTL(t *testing.T) {
 	config := func(n []quorum.Node, o *quorum.Options) string {
 		config := make(chan string, 1)
@@ -111,7 +108,7 @@ func TestTheConfigurationIsTheNodesAndTheLongestTTL(t *testing.T) {
 	}
 }
 
-// A node that is down is no reason not to start, and is looked at when it comes.
+// New must succeed although a node is down.
 func TestANodeIsProbedWhenItComesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, f := nodes(3)
@@ -145,12 +142,12 @@ func TestANodeIsProbedWhenItComesUp(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		p.release(p.take(p.mutex("k")))
 		b.Close()
-		time.Sleep(time.Second) // for what the frozen node was asked
+		time.Sleep(time.Second) // let the requests to the frozen node time out
 	})
 }
 
-// A node is asked again what it is as long as it is used, and nobody waits for
-// the answer: what has become unfit loses its vote within a minute.
+// While a node is in use, it is probed again in the background. A node that has become unfit loses its
+// vote within a minute.
 func TestANodeThatIsUsedIsProbedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, f := nodes(3)
@@ -173,13 +170,13 @@ func TestANodeThatIsUsedIsProbedAgain(t *testing.T) {
 			time.Sleep(ttl / 2)
 			took(t, 0, "Renew", func() { claim = p.renew(claim) })
 		}
-		if got, want := probes.Load(), int32(3*(1+4)); got != want { // with the first renewal after a minute
+		if got, want := probes.Load(), int32(3*(1+4)); got != want { // once in New, then with the first renewal after each minute
 			t.Errorf("probes of three nodes in five minutes: got %d, want %d", got, want)
 		}
 		f[0].Replica, f[1].Config = true, "another"
 		for range 13 {
 			time.Sleep(ttl / 2)
-			claim = p.renew(claim) // a granted claim is not taken away
+			claim = p.renew(claim) // a claim that was already granted can still be renewed
 		}
 		if _, err := p.try(p.mutex("other")); err == nil || !strings.Contains(err.Error(), "replica") {
 			t.Errorf("Acquire a minute after two of three nodes became unfit: got %v, want an error that says so", err)
@@ -187,15 +184,15 @@ func TestANodeThatIsUsedIsProbedAgain(t *testing.T) {
 	})
 }
 
-// A node whose clock is set has no vote until all leases of before have ended.
+// A node whose clock has jumped has no vote until all earlier leases have expired.
 func TestANodeWhoseClockIsSetHasNoVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		p := c.process(t, &quorum.Options{MaxTTL: 20 * time.Second})
 		claim := p.take(p.mutex("k"))
-		synctest.Wait() // for the nodes that were not waited for
+		synctest.Wait() // let the requests to the remaining nodes finish
 		c.servers[0].step(time.Second)
-		claim = p.renew(claim) // the others are enough
+		claim = p.renew(claim) // the other two nodes are a majority
 		c.servers[1].step(-time.Second)
 		if _, err := p.Renew(context.Background(), claim); !errors.Is(err, driver.ErrLost) {
 			t.Fatalf("Renew after the clocks of two of three nodes were set: got %v, want ErrLost", err)
@@ -207,15 +204,15 @@ func TestANodeWhoseClockIsSetHasNoVote(t *testing.T) {
 		}
 		c.servers[0].step(-time.Second)
 		c.servers[1].step(time.Second)
-		_, _ = p.try(p.mutex("k")) // sees them come back, which is a step too
+		_, _ = p.try(p.mutex("k")) // the quorum sees the clocks jump back, which also counts as a step
 		synctest.Wait()
 		time.Sleep(21 * time.Second)
 		p.release(p.take(p.mutex("k")))
 	})
 }
 
-// If the clocks of all nodes are set at once by the same amount, our own clock has stood
-// still. Then the lease is lost, and the nodes vote on the next.
+// If the clocks of all nodes seem to jump by the same amount at the same time, the local clock has
+// stalled. The lease is then lost, but the nodes keep their votes for the next one.
 func TestAStalledLocalClockIsNotBlamedOnTheNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -233,7 +230,7 @@ func TestAStalledLocalClockIsNotBlamedOnTheNodes(t *testing.T) {
 	})
 }
 
-// A clock that is a little fast or slow, or an answer that takes long, is no step.
+// Neither a clock that drifts slightly nor a slow response counts as a clock step.
 func TestASlowResponseIsNotMistakenForAClockStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -252,13 +249,13 @@ func TestASlowResponseIsNotMistakenForAClockStep(t *testing.T) {
 	})
 }
 
-// A node whose clock is far from the others' grants, and does not vote.
+// A node whose clock is far from the other clocks still grants, but its grant is not counted.
 func TestANodeWithASkewedClockHasNoVoteOnNewLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.servers[1].step(2 * time.Second)
 		p := c.process(t, nil)
-		p.release(p.take(p.mutex("k"))) // nobody knows yet
+		p.release(p.take(p.mutex("k"))) // the quorum has not noticed the skew yet
 		synctest.Wait()
 		c.servers[0].set(dead)
 		if _, err := p.try(p.mutex("k")); err == nil || errors.Is(err, driver.ErrHeld) {
@@ -270,7 +267,7 @@ func TestANodeWithASkewedClockHasNoVoteOnNewLocks(t *testing.T) {
 	})
 }
 
-// Of two clocks that disagree either may be wrong. The third tells which.
+// If two clocks disagree, either may be wrong. The third clock decides which.
 func TestANodeVotesOnceAThirdClockAgreesWithIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -287,17 +284,17 @@ func TestANodeVotesOnceAThirdClockAgreesWithIt(t *testing.T) {
 	})
 }
 
-// Contention and outage are told apart by counting, and each node has its say.
+// The vote counts distinguish contention from an outage, and the error lists each node's response.
 func TestErrorsTellWhatEachNodeSaid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 5)
 		var d decisions
 		p, q := c.process(t, nil), c.process(t, &quorum.Options{Observer: d.observer()})
 		claim := p.take(p.mutex("k"))
-		synctest.Wait() // for the nodes that were not waited for
+		synctest.Wait() // let the requests to the remaining nodes finish
 		c.servers[1].set(dead)
 		c.servers[2].set(dead)
-		held := q.refuse(q.mutex("k")) // three of five say so
+		held := q.refuse(q.mutex("k")) // the three live nodes report that the key is held
 		if held.Holder.ID != claim.ID || held.Last != claim.Grant.Token || held.Left > ttl || held.Left < ttl-ms {
 			t.Errorf("HeldError: got %+v, want holder %s, last %d, left %v", *held, claim.ID, claim.Grant.Token, ttl)
 		}
@@ -324,7 +321,7 @@ func TestErrorsTellWhatEachNodeSaid(t *testing.T) {
 	})
 }
 
-// An observer is told of each failure of a node, and of nothing else.
+// The observer must be called for each failure of a node, and for nothing else.
 func TestAnObserverIsToldOfEachFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -366,7 +363,7 @@ func TestAnObserverIsToldOfEachFailure(t *testing.T) {
 	})
 }
 
-// Nodes that are known to have done nothing make an error that says so.
+// If no node can have executed the request, the error must say so with ErrRefused.
 func TestARefusalByAllNodesMatchesErrRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := nodes(3)
@@ -391,9 +388,8 @@ func (refusing) Acquire(context.Context, driver.Claim) (driver.Grant, error) {
 	return driver.Grant{}, fmt.Errorf("%w: loading", driver.ErrRefused)
 }
 
-// A node whose clock was set ahead has ended a lease that the holder relies on. A new
-// client has never seen its clock, and must not take its word for it, whoever answers
-// first.
+// A node whose clock was set forward has expired a lease that its holder still relies on. A new client
+// has never seen that clock. It must not count the node's vote, whatever the order of the responses.
 func TestANewClientDoesNotTrustAClockThatWasSetAhead(t *testing.T) {
 	for _, size := range []int{3, 5} {
 		for last := range size {
@@ -414,13 +410,13 @@ func TestANewClientDoesNotTrustAClockThatWasSetAhead(t *testing.T) {
 				if got, err := q.try(q.mutex("k")); err == nil {
 					t.Errorf("%d nodes, number %d answers last: got %+v while another holds the key, want an error", size, last, got)
 				}
-				_ = p.Release(t.Context(), claim) // lost, for all that one node knows
+				_ = p.Release(t.Context(), claim) // may fail, because one node has lost the claim
 			})
 		}
 	}
 }
 
-// end ends what holds key in a store.
+// end releases the only holder of key in the store s.
 func end(t *testing.T, s *memory.Store, key string) {
 	b := memory.New(s)
 	st, err := b.Inspect(t.Context(), key, 1)
@@ -432,8 +428,8 @@ func end(t *testing.T, s *memory.Store, key string) {
 	}
 }
 
-// A node that refuses is reseeded in the background, now and then, and whoever
-// observes is told when that fails.
+// A node that refuses requests is reseeded in the background, at intervals. The observer is told of
+// each failed attempt.
 func TestANodeThatRefusesIsReseeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := nodes(3)
@@ -454,7 +450,7 @@ func TestANodeThatRefusesIsReseeded(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := &process{b, t, driver.NewIdentity("p"), nil}
-		for range 40 { // for four seconds
+		for range 40 { // four seconds in total
 			p.release(p.take(p.mutex("k")))
 			time.Sleep(100 * ms)
 		}
@@ -466,7 +462,7 @@ func TestANodeThatRefusesIsReseeded(t *testing.T) {
 	})
 }
 
-// The clients of all nodes were closed: every call says so, so that none is repeated.
+// ErrClosed tells the caller not to retry.
 func TestEveryCallReturnsErrClosedIfTheNodesClientsAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := nodes(3)

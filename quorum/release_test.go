@@ -9,7 +9,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
-// The force has reached two nodes of three. One of the two does not answer the release.
+// The forced release has reached two of the three nodes. One of those two does not respond to the
+// holder's release.
 func TestAReleaseReportsAForcedReleaseThatOneNodeHasMissed(t *testing.T) {
 	for _, sick := range []health{frozen, losing, dead} {
 		synctest.Test(t, func(t *testing.T) {

@@ -14,23 +14,23 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// A server is a store in this process that can be made to fail.
+// A server is an in-memory store into which a test can inject faults.
 type server struct {
 	name  string
 	store *memory.Store
-	delay time.Duration // half of it on the way there, half on the way back; see jitter
+	delay time.Duration // the round-trip time, half for the request and half for the response; see jitter
 
-	unreadable   string      // a key of which List tells an error
-	breakRenew   bool        // loses the answers to renewals
-	breakRelease atomic.Bool // carries out no release
+	unreadable   string      // List yields an error for this key
+	breakRenew   bool        // the responses to renewals are lost
+	breakRelease atomic.Bool // releases fail without being executed
 	refuseRevoke atomic.Bool
 
-	busy sync.WaitGroup // requests under way
+	busy sync.WaitGroup // requests in flight
 
 	mu     sync.Mutex
 	health health        // guarded by mu
-	thawed chan struct{} // closed when it is frozen no more; guarded by mu
-	shift  time.Duration // of its clock; guarded by mu
+	thawed chan struct{} // closed when the freeze ends; guarded by mu
+	shift  time.Duration // the offset of its clock; guarded by mu
 	calls  map[string]int
 }
 
@@ -38,10 +38,10 @@ type health int
 
 const (
 	alive  health = iota
-	dead          // breaks connections
-	away          // takes none, so that nothing can have been sent
-	frozen        // takes requests, and carries them out when it is thawed
-	losing        // carries them out, and loses the answers
+	dead          // breaks connections, so the outcome of a request is unknown
+	away          // refuses connections, so the client knows that nothing was sent
+	frozen        // accepts requests, and executes them when it is thawed
+	losing        // executes requests, but the responses are lost
 )
 
 func newServer(name string) *server {
@@ -93,13 +93,13 @@ var (
 	errLost = errors.New("connection reset")
 )
 
-// A line is a client's way to a server.
+// A line is one client's connection to a server.
 type line struct {
 	driver.Backend
 	server *server
 
 	mu      sync.Mutex
-	stalled time.Time // requests arrive then, at the earliest; guarded by mu
+	stalled time.Time // no request arrives before this time; guarded by mu
 }
 
 func (l *line) stall(d time.Duration) {
@@ -108,8 +108,8 @@ func (l *line) stall(d time.Duration) {
 	l.stalled = time.Now().Add(d)
 }
 
-// carry brings a request to the server and its answer back. The caller hears of
-// nothing that comes after the end of ctx, but what has been sent arrives.
+// carry simulates the round trip of the request f to the server. It returns as soon as ctx is done,
+// but a request that was sent still arrives.
 func carry[T any](ctx context.Context, l *line, op string, f func(context.Context) (T, error)) (T, error) {
 	type answer struct {
 		value T
@@ -135,7 +135,7 @@ func carry[T any](ctx context.Context, l *line, op string, f func(context.Contex
 			<-thawed
 		}
 		time.Sleep(max(stall, 0) + delay/2)
-		arrived := context.WithoutCancel(ctx) // a request can't be called back
+		arrived := context.WithoutCancel(ctx) // a request that was sent can't be cancelled
 		if d, ok := ctx.Deadline(); ok {
 			var cancel context.CancelFunc
 			arrived, cancel = context.WithDeadline(arrived, d)

@@ -15,16 +15,15 @@ import (
 	"github.com/pawlock/pawl/record"
 )
 
-// A bucket keeps objects in memory, with a hash for a version. It is the least that
-// record.Objects need.
+// A bucket is a minimal in-memory [record.Objects]. An object's version is a hash.
 type bucket struct {
 	clock   func() time.Time
 	maxSize int
 
 	mu         sync.Mutex
-	objects    map[string]record.Object // guarded by mu, as all below
+	objects    map[string]record.Object // guarded by mu, like all fields below
 	last       record.Change
-	waiting    map[string]chan struct{} // by ID
+	waiting    map[string]chan struct{} // by claim ID
 	gets, puts int
 }
 
@@ -34,7 +33,7 @@ func newBucket() *bucket {
 
 func (b *bucket) connect() driver.Backend { return b.through(b) }
 
-// through returns a backend that reaches b through o.
+// through returns a backend on o, which is b or a wrapper of b.
 func (b *bucket) through(o record.Objects) driver.Backend {
 	return record.OnObjects(o, traits, record.ObjectOptions{Poll: 100 * time.Millisecond, MaxSize: b.maxSize})
 }
@@ -99,7 +98,7 @@ func (b *bucket) List(ctx context.Context, _ string) iter.Seq2[record.Object, er
 	}
 }
 
-// A watchedBucket tells waiters to look.
+// A watchedBucket is a bucket that wakes waiters, so that they need not poll.
 type watchedBucket struct {
 	record.Objects
 	b *bucket
@@ -117,7 +116,7 @@ func (w watchedBucket) Watch(_, id string) (<-chan struct{}, func()) {
 	}
 }
 
-// wiredObjects delay what a client sends, as a wire does.
+// wiredObjects delays a client's requests, as a slow network does.
 type wiredObjects struct {
 	record.Objects
 	delay *backendtest.Delay
@@ -132,7 +131,7 @@ func (w wiredObjects) Put(ctx context.Context, key, old string, c record.Change)
 	return o.Version, o.Date, err
 }
 
-// put is Put with one result.
+// put calls s.Put, and returns its version and date as one Object.
 func put(ctx context.Context, s record.Objects, key, old string, c record.Change) (o record.Object, err error) {
 	o.Version, o.Date, err = s.Put(ctx, key, old, c)
 	return o, err

@@ -13,7 +13,8 @@ import (
 	"github.com/pawlock/pawl/record"
 )
 
-// A slow store reads its clock when a load begins, and the record when it ends.
+// A slow store delays each request. Its Load reads the clock before the delay, and the record after
+// it.
 type slow struct {
 	*counter
 	takes time.Duration
@@ -37,7 +38,7 @@ func TestACrowdSharesItsRequests(t *testing.T) {
 		s := slow{&counter{server: newServer()}, time.Millisecond}
 		const n = 300
 		storetest.Crowd(t, n, record.New(s, traits))
-		// One by one, each needs three swaps and a load.
+		// Without batching, each waiter would need three swaps and a load.
 		if s.loads+s.swaps > 2*n {
 			t.Errorf("got %d loads and %d swaps for %d waiters", s.loads, s.swaps, n)
 		}
@@ -86,7 +87,8 @@ func TestGrantsThatAreHeldBackDelayNoRenewal(t *testing.T) {
 	})
 }
 
-// A committing store grants nothing until the write of another client is committed.
+// A committing store fails all swaps before the time until, as if another client's write were still
+// being committed.
 type committing struct {
 	*server
 	until time.Time
@@ -109,7 +111,7 @@ func TestACallersTimeoutDoesNotFailASharedSwap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := record.New(slow{&counter{server: newServer()}, time.Second}, traits)
 		var all sync.WaitGroup
-		all.Go(func() { _ = b.Release(t.Context(), mutex("k", time.Minute)) }) // the next two share a swap
+		all.Go(func() { _ = b.Release(t.Context(), mutex("k", time.Minute)) }) // keeps the key busy, so that the next two calls share a swap
 		synctest.Wait()
 		all.Go(func() {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second+time.Millisecond/2)
@@ -131,7 +133,7 @@ func TestALongQueueKeepsItsOrderInASmallRecord(t *testing.T) {
 	})
 }
 
-// An outrun store loses each swap to other clients.
+// An outrun store fails every swap while always is set, as if other clients had written first.
 type outrun struct {
 	slow
 	always bool

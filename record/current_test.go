@@ -12,7 +12,8 @@ import (
 	"github.com/pawlock/pawl/record"
 )
 
-// An unawareLeader answers with an old record until a confirmation tells it better.
+// An unawareLeader returns a stale record from Load until Confirm succeeds, like a leader that has not
+// noticed its replacement.
 type unawareLeader struct {
 	repeater
 	confirmErr error

@@ -44,7 +44,8 @@ func TestALateGrantIsNotWritten(t *testing.T) {
 	})
 }
 
-// After a load of two seconds, the store's clock may be two seconds ahead of what the client thinks.
+// After a load that took two seconds, the client's estimate of the store's clock may be off by two
+// seconds.
 func TestAClaimEndsOnlyByTheClockOfTheStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer()
@@ -60,7 +61,7 @@ func TestAClaimEndsOnlyByTheClockOfTheStore(t *testing.T) {
 	})
 }
 
-// A lastWrite remembers what the store was told last.
+// A lastWrite is a server that remembers the last write it received.
 type lastWrite struct {
 	*server
 	record.Write

@@ -14,11 +14,12 @@ import (
 	"github.com/pawlock/pawl/record"
 )
 
-// A counter counts the requests to a store, and may refuse to grant.
+// A counter is a server that counts requests. While busy is set, it fails each swap that would grant a
+// lock.
 type counter struct {
 	*server
 	loads, swaps int
-	busy         bool // a transaction of the last holder is under way
+	busy         bool // simulates an open transaction of the last holder
 }
 
 func (c *counter) Load(ctx context.Context, key string) (record.Record, error) {
@@ -50,18 +51,18 @@ func TestLockAndUnlockAreTwoRequests(t *testing.T) {
 	})
 }
 
-// A client that remembers a record knows the store's clock only roughly. Its claims must
-// not end early.
+// A client that uses a cached record only has an estimate of the store's clock. Its claims must still
+// not expire early.
 func TestAClaimLastsForItsTTLIfTheClockIsKnownRoughly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer()
 		w := &wire{Store: s}
 		a, b := record.New(w, traits), record.New(s, traits)
-		w.stall(2 * time.Second) // the store reads its clock at the end of that
+		w.stall(2 * time.Second) // the store reads its clock after this delay
 		if err := a.Release(t.Context(), acquire(t, a, mutex("k", time.Minute))); err != nil {
 			t.Fatal(err)
 		}
-		s.setClock(2 * time.Second) // as if it had read its clock at the beginning
+		s.setClock(2 * time.Second) // as if the store had read its clock before the delay
 		sent := time.Now()
 		acquire(t, a, mutex("k", 5*time.Second))
 		for {
@@ -96,8 +97,7 @@ func TestAClaimLastsForItsTTLIfTheStoresClockIsFast(t *testing.T) {
 	})
 }
 
-// If somebody sets the store's clock forward, all claims end early, but only until they are
-// renewed.
+// If the store's clock is set forward, all claims expire early. A renewal must restore the full TTL.
 func TestARenewalLearnsThatTheClockWasSet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer()
@@ -115,7 +115,7 @@ func TestARenewalLearnsThatTheClockWasSet(t *testing.T) {
 	})
 }
 
-// While the machine of a client sleeps, the store's clock goes on.
+// The store's clock keeps running while a client's machine is suspended.
 func TestAClaimLastsForItsTTLAfterTheMachineHasSlept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer()
@@ -134,7 +134,8 @@ func TestAClaimLastsForItsTTLAfterTheMachineHasSlept(t *testing.T) {
 	})
 }
 
-// A claim must not end early either because another client knows the clock only roughly.
+// A client with an inexact estimate of the store's clock must not treat another client's claim as
+// expired too early.
 func TestNobodyOvertakesAClaimIfTheClockIsKnownRoughly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer()
@@ -146,7 +147,7 @@ func TestNobodyOvertakesAClaimIfTheClockIsKnownRoughly(t *testing.T) {
 			if _, err := b.Acquire(t.Context(), mutex("k", time.Minute)); !errors.Is(err, driver.ErrHeld) {
 				t.Fatalf("got %v, want ErrHeld", err)
 			}
-			time.Sleep(7 * time.Second) // one second before the claim ends
+			time.Sleep(7 * time.Second) // until one second before the claim expires
 		}
 	})
 }
@@ -177,7 +178,8 @@ func TestAClockThatIsSetBackDelaysNobody(t *testing.T) {
 							t.Fatal(err)
 						}
 					}
-					// The three seconds before that count twice if nobody has written meanwhile.
+					// The three seconds before the clock was set count twice if no client has written in
+					// that time.
 					if d := time.Since(start); d < 10*time.Second || d > 13200*time.Millisecond {
 						t.Errorf("the next got the lock after %v, want 10s to 13s", d)
 					}
@@ -196,7 +198,7 @@ func TestATransactionKeepsOthersOutButNotTheHolder(t *testing.T) {
 		if _, err := a.Renew(t.Context(), held); err != nil {
 			t.Errorf("renewal: %v", err)
 		}
-		time.Sleep(time.Second) // the claim ends
+		time.Sleep(time.Second) // the claim expires
 		s.loads = 0
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
@@ -214,10 +216,11 @@ func TestATransactionKeepsOthersOutButNotTheHolder(t *testing.T) {
 	})
 }
 
-// A radio is a server that tells waiters to look, and may be off.
+// A radio is a server that wakes waiters, and whose notifications can be turned off. It counts loads
+// in looks.
 type radio struct {
 	*server
-	woken chan struct{} // nil if it is off; guarded by server.mu, as looks
+	woken chan struct{} // nil while notifications are off; guarded by server.mu, like looks
 	looks int
 }
 

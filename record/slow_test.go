@@ -15,11 +15,12 @@ import (
 	"github.com/pawlock/pawl/record"
 )
 
-// A pool has some dead connections. A call that gets one has no answer.
+// A pool simulates a connection pool with some dead connections. A call on a dead connection gets no
+// response.
 type pool struct {
 	*server
 	dead  atomic.Int32
-	takes atomic.Int64 // on the others
+	takes atomic.Int64 // the duration of a call on a live connection
 }
 
 func (p *pool) carry(ctx context.Context) error {
@@ -49,7 +50,7 @@ func TestALeaseOutlivesDeadAndSlowConnections(t *testing.T) {
 	for _, test := range []struct {
 		dead   int32
 		takes  time.Duration
-		waiter bool // of the same backend, whose calls may last for minutes
+		waiter bool // the same backend also has a waiter, whose requests may take minutes to time out
 	}{
 		{1, 0, false}, {2, 0, false}, {1, 300 * time.Millisecond, false},
 		{1, 0, true}, {2, 0, true}, {0, 600 * time.Millisecond, false}, {0, 300 * time.Millisecond, true},
@@ -83,7 +84,8 @@ func TestALeaseOutlivesDeadAndSlowConnections(t *testing.T) {
 	}
 }
 
-// The client that has just released knows the record, and needs one request less than the others.
+// The client that has just released has the record cached, so it needs one request less than the
+// others, and could always win.
 func TestATightLoopLetsOtherClientsIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pool{server: newServer()}

@@ -15,7 +15,8 @@ import (
 
 const year = 365 * 24 * time.Hour
 
-// An errorOfClock tells how wrong a clock is. Each call of a kind makes another clock.
+// An errorOfClock returns the current offset of a clock from the true time. Each call of a function in
+// wrongClocks creates a new clock.
 type errorOfClock func() time.Duration
 
 var wrongClocks = map[string]func(dice *rand.Rand, size time.Duration) errorOfClock{
@@ -41,12 +42,13 @@ var wrongClocks = map[string]func(dice *rand.Rand, size time.Duration) errorOfCl
 	},
 }
 
-// either returns a duration from -size to size.
+// either returns a random duration between -size and size.
 func either(dice *rand.Rand, size time.Duration) time.Duration {
 	return time.Duration(dice.Int64N(int64(2*size)+1)) - size
 }
 
-// A right clock is within half a second, so two of them agree within a second.
+// rightClock returns a clock that is off by at most half a second, so two such clocks agree within a
+// second.
 func rightClock(dice *rand.Rand) errorOfClock {
 	by := time.Duration(dice.IntN(3)-1) * time.Second / 2
 	return func() time.Duration { return by }
@@ -61,8 +63,8 @@ func withWall(b driver.Backend, wall errorOfClock) driver.Backend {
 
 func off(by time.Duration) errorOfClock { return func() time.Duration { return by } }
 
-// A holder renews for a while, maybe releases with a Keep, and dies. Rivals try all the time: one
-// that lives on, and a new process for each try.
+// A holder renews for a while, may release with a Keep, and dies. Rivals keep trying to acquire: one
+// is a long-running process, and the other is a new process for each try.
 func TestNoClaimEndsEarlyWhileOneKindOfClockIsRight(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
@@ -129,7 +131,8 @@ func playDeath(t *testing.T, dice *rand.Rand, server, client func() errorOfClock
 	}
 }
 
-// endsAfter returns when a new process first gets a lock of a minute, whose holder has died at once.
+// endsAfter acquires a lock with a TTL of one minute, and never renews it. At each time in tries, a
+// new process tries to acquire the key. endsAfter returns the first time that succeeds, or 0.
 func endsAfter(t *testing.T, writer, reader errorOfClock, server func(since time.Duration) time.Duration, tries ...time.Duration) (after time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		s, start := newBucket(), time.Now()
@@ -173,7 +176,8 @@ func TestANewProcessSeesAnExpiryAtTheExpectedTimeUnderClockSkew(t *testing.T) {
 	}
 }
 
-// The clocks can't end the share, and the object changes every second.
+// The clocks disagree, so timestamps can't show that the dead share has expired. The other share's
+// renewals also change the object every second.
 func TestADeadShareEndsWhileOthersRenew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newBucket()
@@ -205,7 +209,8 @@ func TestADeadShareEndsWhileOthersRenew(t *testing.T) {
 	})
 }
 
-// The new process has not watched the claim, so for all it knows the whole TTL is left.
+// A new process has not watched the claim, so it has to assume that the whole TTL is left. It must
+// write the renewal anyway.
 func TestTheRenewalOfANewProcessIsWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newBucket()
@@ -239,7 +244,8 @@ func TestTokensRiseAfterADeletionWhateverTheClientsClocksSay(t *testing.T) {
 	})
 }
 
-// If each write stamped all claims anew, a busy key would hide their age from every new process.
+// If each write refreshed the timestamps of all claims, a new process could never tell their age on a
+// busy key.
 func TestAWriteChangesOnlyTheStampOfItsClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newBucket()

@@ -14,13 +14,13 @@ import (
 	"github.com/pawlock/pawl/record"
 )
 
-// A server keeps records in memory. It is the least that a record.Store needs.
+// A server is a minimal in-memory [record.Store].
 type server struct {
 	mu      sync.Mutex
-	records map[string]record.Record // guarded by mu, as all below
-	waiting map[string]chan struct{} // by ID
+	records map[string]record.Record // guarded by mu, like all fields below
+	waiting map[string]chan struct{} // by claim ID
 	writes  int
-	set     time.Duration // is added to the clock
+	set     time.Duration // the offset of the server's clock
 }
 
 func newServer() *server {
@@ -82,7 +82,7 @@ func (s *server) List(ctx context.Context, prefix string) iter.Seq2[record.Recor
 	}
 }
 
-// A waker is a server that tells waiters to look.
+// A waker is a server that wakes waiters, so that they need not poll.
 type waker struct{ *server }
 
 func (w waker) Watch(_, id string) (<-chan struct{}, func()) {
@@ -97,14 +97,14 @@ func (w waker) Watch(_, id string) (<-chan struct{}, func()) {
 	}
 }
 
-// A wire delays what a client sends to its store. The store gets it even if the client has
-// gone meanwhile.
+// A wire delays a client's requests to its store. A request arrives even if its caller has given up in
+// the meantime.
 type wire struct {
 	record.Store
 	delay backendtest.Delay
 }
 
-// A wakingWire is a wire to a store that tells waiters to look.
+// A wakingWire is a wire to a store that wakes waiters.
 type wakingWire struct {
 	*wire
 	record.Watcher

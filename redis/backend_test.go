@@ -53,7 +53,7 @@ func TestErrorsDistinguishARefusalFromAnUnknownOutcome(t *testing.T) {
 	for _, test := range []struct {
 		name string
 		err  error
-		want error // nil: unknown
+		want error // nil if the outcome is unknown
 	}{
 		{"read-only replica", serverError("READONLY You can't write against a read only replica."), driver.ErrRefused},
 		{"loading", serverError("LOADING Redis is loading the dataset in memory"), driver.ErrRefused},
@@ -176,8 +176,8 @@ func TestAMalformedResponseIsAnError(t *testing.T) {
 	}
 }
 
-// answering returns a node that answers the first question with the server's time,
-// and every acquire as the function says.
+// answering returns a node that responds to the initial rights.lua with the server's time, and to
+// every other script with the result of acquire.
 func answering(server func() time.Time, acquire func(now, deadline int64) []any) *fakeNode {
 	return &fakeNode{evalSHA: func(_ context.Context, sha string, _ []string, args []any) (any, error) {
 		now := server().UnixMicro()
@@ -248,7 +248,8 @@ func TestARequestThatTheServerCallsLateIsRetriedOnce(t *testing.T) {
 	})
 }
 
-// A request that went out without a deadline could be granted at any time.
+// The deadline is sent in the server's time. A request without a deadline could be granted arbitrarily
+// late.
 func TestNoAcquireIsSentWithoutTheServersTime(t *testing.T) {
 	b := newBackend(t, &fakeNode{evalSHA: func(_ context.Context, sha string, _ []string, _ []any) (any, error) {
 		if sha != redis.ScriptSums()["rights.lua"] {
@@ -263,11 +264,12 @@ func TestNoAcquireIsSentWithoutTheServersTime(t *testing.T) {
 	}
 }
 
-// The deadline may be early, by what is not known, and is never late.
+// The deadline on the server's clock may be early by the uncertainty of the reading, but it must never
+// be late.
 func TestTheClockPrefersExactReadings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c redis.ServerClock
-		deadline := func() time.Duration { // how far from the local one
+		deadline := func() time.Duration { // returns the server's deadline minus the local one
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			d, _ := ctx.Deadline()
@@ -279,7 +281,7 @@ func TestTheClockPrefersExactReadings(t *testing.T) {
 		}
 		learn := func(took, off time.Duration, must bool) {
 			sent := time.Now()
-			server := sent.Add(off) // read as soon as it was sent
+			server := sent.Add(off) // the server reads its clock at the moment of sending
 			time.Sleep(took)
 			c.Learn(sent, server, must)
 		}
@@ -290,9 +292,9 @@ func TestTheClockPrefersExactReadings(t *testing.T) {
 		}{
 			{100 * time.Millisecond, 0, false, -100 * time.Millisecond},
 			{10 * time.Millisecond, 0, false, -10 * time.Millisecond},
-			{50 * time.Millisecond, 0, false, -10 * time.Millisecond}, // less exact
+			{50 * time.Millisecond, 0, false, -10 * time.Millisecond}, // ignored, because it is less exact
 			{50 * time.Millisecond, time.Hour, true, time.Hour - 50*time.Millisecond},
-			{11 * time.Second, 0, false, -11 * time.Second}, // the one before is old
+			{11 * time.Second, 0, false, -11 * time.Second}, // accepted, because the previous reading is too old
 		} {
 			learn(step.took, step.off, step.must)
 			if got := deadline(); got != step.want {

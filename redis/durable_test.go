@@ -15,14 +15,14 @@ import (
 	"github.com/pawlock/pawl/redis"
 )
 
-// A fakeConn writes down what it is asked, and answers as its fields say.
+// A fakeConn records the requests that it gets, and responds as its fields specify.
 type fakeConn struct {
 	asked    []string
-	answers  map[string][]any // of the scripts
+	answers  map[string][]any // the replies, by script name
 	replicas int
 	disk     bool
-	waiting  error // of Wait and WaitAOF
-	undoing  error // of the release
+	waiting  error // the error that Wait and WaitAOF return
+	undoing  error // the error that release.lua returns
 	closed   int
 }
 
@@ -91,7 +91,7 @@ func TestAGrantSucceedsOnlyOnceItIsDurable(t *testing.T) {
 		name  string
 		asked redis.Durability
 		conn  fakeConn
-		is    []error // of the sentinels; nil: none
+		is    []error // the sentinel errors that the error must match; nil for none
 		fails bool
 		sent  []string
 	}{
@@ -128,8 +128,8 @@ func TestAGrantSucceedsOnlyOnceItIsDurable(t *testing.T) {
 	}
 }
 
-// If the caller already holds the lock, it keeps it, but the replicas have not promised
-// it.
+// If the caller already holds the lock, it keeps it. The call still fails, because the replicas have
+// not acknowledged it.
 func TestADurabilityFailureDoesNotUndoAnEarlierGrant(t *testing.T) {
 	for _, test := range []string{"Renew", "Acquire"} {
 		conn := new(fakeConn)
@@ -148,7 +148,8 @@ func TestADurabilityFailureDoesNotUndoAnEarlierGrant(t *testing.T) {
 	}
 }
 
-// The caller must withdraw a grant that stays, so the error is no refusal. The next attempt says what is wrong.
+// The caller must withdraw a grant that could not be undone, so the error must not match ErrRefused.
+// The next attempt reports the real cause.
 func TestAGrantThatCannotBeUndoneHasAnUnknownOutcome(t *testing.T) {
 	for _, test := range []struct {
 		name    string
@@ -192,7 +193,7 @@ func TestTheReplicationTimeoutLeavesTimeToUndoTheGrant(t *testing.T) {
 	for _, test := range []struct {
 		name        string
 		d           redis.Durability
-		ttl, within time.Duration // 0: no deadline
+		ttl, within time.Duration // within is the context's timeout, or 0 for none
 		want        string
 	}{
 		{"default timeout", redis.Durability{Replicas: 1}, time.Minute, 0, "WAIT 1 1s"},

@@ -49,8 +49,8 @@ func TestPatternIsLiteralUpToWhatMayBeEscaped(t *testing.T) {
 	}
 }
 
-// Names can be read back, so that distinct keys are distinct locks, and all
-// keys of a lock are in one slot, so that a script may touch them.
+// FuzzNames checks two properties. A lock's name decodes to its key, so distinct keys are distinct
+// locks. All Redis keys of a lock are in one hash slot, so one script may access them.
 func FuzzNames(f *testing.F) {
 	for _, key := range []string{"k", "{}", "}{", "{a}", "{a}{b}}", "%", "%7D", "%257D", "}%{", "a\x00b", "é {ü} ", "{{}}", "{}}", "lock:", "{%7D"} {
 		f.Add(key, false)
@@ -84,8 +84,8 @@ func FuzzNames(f *testing.F) {
 	})
 }
 
-// FuzzKeyOf reads names that others may have made up: those that are read as
-// keys are the names of these keys.
+// FuzzKeyOf decodes names that other programs may have created. A name that decodes to a key must be
+// exactly the name of that key.
 func FuzzKeyOf(f *testing.F) {
 	for _, name := range []string{"lock:k", "lock:", "lock:%", "lock:%7d", "lock:{a}%7D", "lock:{a%7D", "other"} {
 		f.Add(name)
@@ -97,7 +97,7 @@ func FuzzKeyOf(f *testing.F) {
 	})
 }
 
-// slot is the hash slot of a key, as the specification of Redis Cluster has it.
+// slot returns the hash slot of a Redis key, as the Redis Cluster specification defines it.
 func slot(name string) uint16 {
 	if m := regexp.MustCompile(`(?s)^[^{]*\{([^}]+)\}`).FindStringSubmatch(name); m != nil {
 		name = m[1]

@@ -47,6 +47,6 @@ func TestTheNodePackageHasTheseScripts(t *testing.T) {
 }
 
 func jsString(s string) []byte {
-	text, _ := json.Marshal(s) // a string can't fail
+	text, _ := json.Marshal(s) // marshalling a string can't fail
 	return text
 }

@@ -12,15 +12,16 @@ import (
 	"github.com/pawlock/pawl/redis"
 )
 
-// meet makes the first request of b, which goes the long way to learn of the server.
+// meet sends the first request of b, which never takes the fast path, because b must first learn about
+// the server.
 func meet(t *testing.T, b driver.Backend) {
 	if _, err := b.Acquire(t.Context(), mutex()); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// A key that nobody else wants takes a short script each way. Others that are met have
-// the whole ones asked for a while.
+// An uncontended key is acquired and released with the short scripts. After contention, the backend
+// uses the full scripts for a while.
 func TestTheFastPathIsUsedOnlyWithoutContention(t *testing.T) {
 	var sent []string
 	others := false
@@ -73,7 +74,7 @@ func TestTheFastPathIsUsedOnlyWithoutContention(t *testing.T) {
 	for range 3 {
 		cycle("acquire", "release")
 	}
-	cycle("acquire", "leave") // eight have gone the long way
+	cycle("acquire", "leave") // the fast path resumes after eight requests with the full scripts
 	cycle("take", "leave")
 }
 
@@ -105,7 +106,7 @@ func TestOnlyAPlainMutexTakesTheFastPath(t *testing.T) {
 				t.Errorf("Acquire: %v", err)
 			}
 			if c.Block > 1 || c.Floor > 0 || c.TTL > time.Hour {
-				return // their release is like any other
+				return // these claims may be released on the fast path
 			}
 			if err := b.Release(t.Context(), c); err != nil {
 				t.Errorf("Release: %v", err)

@@ -10,12 +10,13 @@ import (
 	"github.com/pawlock/pawl/redis"
 )
 
-// attempt returns a claim as a quorum has it at its nodes.
+// attempt returns a claim in the form that a quorum sends to its nodes.
 func attempt(ids *driver.Identity) driver.Claim {
 	return driver.Claim{Key: "k", ID: ids.Next() + "~1", Weight: 1, Capacity: 1, TTL: time.Minute}
 }
 
-// refused makes an attempt that finds no room; it stays in no queue.
+// refused sends an Acquire that finds the key held, and returns its error as if c had not joined the
+// queue.
 func (s *stage) refused(t *testing.T, c driver.Claim) *driver.HeldError {
 	t.Helper()
 	h := s.acquire(t, c)
@@ -54,7 +55,7 @@ func TestAReleaseBeforeTheWaitOfAnAttemptIsNotLost(t *testing.T) {
 		if got := s.wait(t, c, h); got != 0 {
 			t.Errorf("Wait after a release: got %v, want 0", got)
 		}
-		h.Now = h.Now.Add(time.Microsecond) // refused after the release
+		h.Now = h.Now.Add(time.Microsecond) // the Acquire was rejected after the release
 		if got := s.wait(t, c, h); got != 400*time.Millisecond {
 			t.Errorf("Wait after a release that came before the refusal: got %v, want 400ms", got)
 		}
@@ -69,7 +70,7 @@ func TestAReleaseBeforeTheWaitOfAnAttemptIsNotLost(t *testing.T) {
 func TestTheChannelOfAKeyIsLeftWhenNobodyWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStage(t, 0)
-		c := waiter(s.ids) // keeps the connection
+		c := waiter(s.ids) // this waiter keeps the connection open
 		_, sub := s.listening(t, c)
 		x := attempt(s.ids)
 		s.wait(t, x, s.refused(t, x))

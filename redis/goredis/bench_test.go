@@ -12,9 +12,9 @@ import (
 	"github.com/pawlock/pawl/redis"
 )
 
-// BenchmarkServerTime measures how long the server works on a script, by the server's own
-// count. It takes the smallest of all rounds, because that clock runs on while other
-// programs have the processor.
+// BenchmarkServerTime measures how long the server spends in each script, according to INFO
+// commandstats. It reports the minimum over all rounds, because that figure includes time in which
+// other processes have the CPU.
 func BenchmarkServerTime(b *testing.B) {
 	s := testserver.StartRedis(b, testserver.RedisOptions{})
 	c := newClient(b, s.Addr)
@@ -73,7 +73,8 @@ func BenchmarkServerTime(b *testing.B) {
 	}
 }
 
-// A waiter that asks again costs as much at the end of a long queue as of a short one.
+// A waiter's repeated request should cost the same at the end of a long queue as at the end of a short
+// one.
 func BenchmarkAWaiterAsksAgain(b *testing.B) {
 	for _, waiters := range []int{10, 10_000} {
 		b.Run(fmt.Sprint(waiters, " waiters"), func(b *testing.B) {

@@ -12,10 +12,10 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// patience bounds what a test waits for.
+// patience is the timeout for anything that a test waits for.
 const patience = time.Minute
 
-// A client is one process, as far as the server can tell.
+// A client has its own connections and identity, so the server sees it as a separate process.
 type client struct {
 	driver.Backend
 	rdb *goredis.Client
@@ -55,8 +55,8 @@ func (c *client) lock(ctx context.Context, claim driver.Claim) (driver.Grant, er
 	}
 }
 
-// must returns claim with its grant.
-// meet has the client learn the server's clock, and that it has all rights.
+// meet acquires and releases a lock, so that the client learns the server's clock, and that it has all
+// permissions.
 func (c *client) meet(t testing.TB) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

@@ -38,14 +38,15 @@ func newClusterClient(t testing.TB, c *testserver.Cluster, options ...func(*gore
 	return b
 }
 
-// An answer is what came of a claim that waited.
+// An answer is the outcome of a claim that waited in the queue.
 type answer struct {
 	claim driver.Claim
 	err   error
 	at    time.Time
 }
 
-// wait has claim wait in the queue, as the core would, and is not deterred by errors.
+// wait acquires claim in the background, waiting in the queue as pawl.Client would. It retries after
+// any error but ErrLost.
 func (c *client) wait(t testing.TB, claim driver.Claim) <-chan answer {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
@@ -98,8 +99,8 @@ func TestConformanceOfACluster(t *testing.T) {
 	})
 }
 
-// listeners returns how many connections listen on each master, and to how many
-// sharded channels.
+// listeners returns the number of Pub/Sub connections on each master, and the total number of their
+// sharded subscriptions.
 func listeners(t testing.TB, c *testserver.Cluster) (connections []int, channels int) {
 	for _, r := range c.Nodes {
 		list := r.Do("CLIENT", "LIST", "TYPE", "pubsub").(string)
@@ -113,7 +114,7 @@ func listeners(t testing.TB, c *testserver.Cluster) (connections []int, channels
 	return connections, channels
 }
 
-// The keys are of all masters and of all kinds of names.
+// The keys are spread over all masters, and include names with special characters.
 func TestAHandoverOnAClusterNeedsNoPoll(t *testing.T) {
 	t.Parallel()
 	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
@@ -153,7 +154,7 @@ func TestAHandoverOnAClusterNeedsNoPoll(t *testing.T) {
 	}
 }
 
-// An overheard node remembers what its subscriptions receive.
+// An overheard node records the messages that its subscriptions receive.
 type overheard struct {
 	redis.Node
 	payloads sync.Map
@@ -175,8 +176,8 @@ func (s tapped) Receive(ctx context.Context) (redis.Message, error) {
 	return m, err
 }
 
-// While a slot moves the server refuses requests with several keys. A holder
-// keeps its lock over that, and one who waits its place.
+// While a slot migrates, the server rejects requests with several keys. The holder must keep its lock
+// through the migration, and the waiters their places.
 func TestASlotMovesUnderAHolderAndAWaiter(t *testing.T) {
 	t.Parallel()
 	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
@@ -232,8 +233,7 @@ func TestASlotMovesUnderAHolderAndAWaiter(t *testing.T) {
 	other.release(t, b.claim)
 }
 
-// The replica has the lock: it was not lost with its master, and those who wait
-// go on waiting.
+// The lock has reached the replica, so it survives the master's death, and the waiter keeps waiting.
 func TestAClusterFailsOverUnderAHolderAndAWaiter(t *testing.T) {
 	t.Parallel()
 	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Replicas: 1, Steady: true})
@@ -254,7 +254,7 @@ func TestAClusterFailsOverUnderAHolderAndAWaiter(t *testing.T) {
 	replica := cluster.Replica(master)
 	polltest.Until(t, "the replica has the lock", func() bool { v, _ := replica.Try("DBSIZE"); return v == int64(4) })
 	master.Kill()
-	cluster.Promote(replica, "TAKEOVER") // a cluster that fails over by itself also takes slow nodes for dead
+	cluster.Promote(replica, "TAKEOVER") // by hand, because automatic failover would also treat slow nodes as dead
 	before := lease.Deadline()
 	polltest.Until(t, "the lease is renewed", func() bool { return lease.Deadline().After(before) || !lease.Valid() })
 	if err := lease.Check(0); err != nil {
@@ -330,7 +330,7 @@ func TestTheRightsInTheProtocolAreEnoughForACluster(t *testing.T) {
 			t.Errorf("List: %v", err)
 		}
 	}
-	// A slot that moves has its channels unsubscribed, and commands redirected.
+	// Migrating a slot unsubscribes its channels, and redirects its commands.
 	held := c.must(t, c.mutex("k"))
 	slot, from := cluster.Slot("lock:k"), cluster.Master("lock:k")
 	to := cluster.Nodes[(slices.Index(cluster.Nodes, from)+1)%3]

@@ -15,8 +15,8 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// Without ContextTimeoutEnabled, each step of go-redis has a timeout of its own. Here the dial takes
-// most of the caller's time, and then the server is silent.
+// Without ContextTimeoutEnabled, go-redis applies a separate timeout to each step of a request. Here
+// the dial takes most of the caller's time, and then the server does not respond.
 func TestSlowStepsDoNotAddUpBeyondTheDeadline(t *testing.T) {
 	dial := func(context.Context, string, string) (net.Conn, error) {
 		time.Sleep(900 * time.Millisecond)
@@ -35,7 +35,7 @@ func TestSlowStepsDoNotAddUpBeyondTheDeadline(t *testing.T) {
 		for durability, replicas := range map[string]int{"no durability": 0, "one replica": 1} {
 			t.Run(name+"/"+durability, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					defer time.Sleep(time.Hour) // for the timeouts of go-redis
+					defer time.Sleep(time.Hour) // let the go-redis timeouts expire
 					rdb := connect()
 					defer rdb.Close()
 					b, err := redis.New(adapter.NewNode(rdb), &redis.Options{Durability: redis.Durability{Replicas: replicas}})

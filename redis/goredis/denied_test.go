@@ -14,9 +14,9 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// Whichever right is missing, wherever a script stops for it: no key stays for ever,
-// and no lock is there without the token that it was granted with. Nor is something
-// said to have been refused that was done.
+// A missing permission aborts a script halfway. Wherever that happens, every key must have a TTL, and
+// every lock must have the fence key with its token. The error must not match ErrRefused, which would
+// mean that nothing was written.
 func TestAnAbortedScriptLeavesNoKeyWithoutATTL(t *testing.T) {
 	t.Parallel()
 	testserver.Needs(t, testserver.NoRaceDetector)
@@ -30,7 +30,7 @@ func TestAnAbortedScriptLeavesNoKeyWithoutATTL(t *testing.T) {
 		}
 		s.Do(words...)
 	}
-	asUser("+get") // as it is
+	asUser("+get") // changes nothing, because the rule already allows GET
 	denied := newClient(t, s.Addr, func(o *goredis.Options) {
 		o.Username, o.Password, o.DisableIdentity = "locker", "secret", true
 	})

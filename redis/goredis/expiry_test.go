@@ -9,8 +9,8 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// The store counts shares in milliseconds, their holders count from before the
-// request was sent: the store must not round down.
+// The store keeps a share's expiry in whole milliseconds, and the holder counts its TTL from just
+// before the request. The store must therefore not round down.
 func TestAShareNeverExpiresBeforeItsHoldersDeadline(t *testing.T) {
 	for _, fraction := range []time.Duration{0, 1, 999 * time.Nanosecond, 123456789, 999999999} {
 		m := newMiniredis(t)
@@ -39,8 +39,7 @@ func TestAShareNeverExpiresBeforeItsHoldersDeadline(t *testing.T) {
 	}
 }
 
-// A TTL that is no whole number of milliseconds is rounded up, and the grant says
-// to what.
+// The TTL is rounded up to whole milliseconds, and the grant reports the rounded value.
 func TestAFractionalTTLIsRoundedUp(t *testing.T) {
 	m := newMiniredis(t)
 	now := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -69,8 +68,8 @@ func TestAFractionalTTLIsRoundedUp(t *testing.T) {
 	}
 }
 
-// The server's clock is set forward past the end of a lease, and back again: the
-// holder is told at its next renewal, nobody's hold is revived, and tokens rise.
+// The server's clock is set forward past a lease's expiry, and then back. The holder must learn of the
+// loss at its next renewal, no expired lease may come back, and tokens must keep increasing.
 func TestAServersClockThatIsSetEndsLeases(t *testing.T) {
 	m := newMiniredis(t)
 	now := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)

@@ -15,7 +15,8 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// A client of a cluster with default options waits for its own timeout, and we don't.
+// With default options, a go-redis cluster client waits for its own timeout. The backend must still
+// return at the context's deadline.
 func TestCallsToAFrozenClusterReturnAtTheDeadline(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes", "--cluster-port", testserver.FreePort(t)}})
@@ -75,7 +76,7 @@ func TestAReplicaRefuses(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := newClient(t, s.Addr)
 	held := c.must(t, c.mutex("k"))
-	s.Do("REPLICAOF", "127.0.0.1", "1") // nobody is there
+	s.Do("REPLICAOF", "127.0.0.1", "1") // no server listens on that port
 	_, errAcquire := c.Acquire(t.Context(), c.mutex("x"))
 	_, errRenew := c.Renew(t.Context(), held)
 	for i, err := range []error{errAcquire, errRenew, c.Release(t.Context(), held)} {

@@ -40,7 +40,7 @@ func TestAHandMadeLockExcludesPawl(t *testing.T) {
 		t.Errorf("permits beside a foreign holder: got %d, %v, want none", n, err)
 	}
 
-	// The textbook's release: compare and delete.
+	// The usual release script for a Redis lock: compare and delete.
 	const compareAndDelete = `if redis.call("get",KEYS[1]) == ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end`
 	if got := s.Do("EVAL", compareAndDelete, "1", "lock:x", "me"); got != int64(1) {
 		t.Errorf("compare and delete: got %v, want 1", got)
@@ -59,7 +59,7 @@ func TestAHandMadeLockExcludesPawl(t *testing.T) {
 	}
 	c.release(t, share)
 
-	// pawl's own hold can be released by hand too: the value is the whole hold.
+	// The same script can release a pawl lock, because the key's value identifies the whole grant.
 	held = c.must(t, c.mutex("x"))
 	value := fmt.Sprintf("%s:%d", held.ID, held.Grant.Token)
 	if got := s.Do("EVAL", compareAndDelete, "1", "lock:x", value); got != int64(1) {
@@ -67,8 +67,8 @@ func TestAHandMadeLockExcludesPawl(t *testing.T) {
 	}
 }
 
-// Another program takes the lock by force, and the work ends before the next renewal:
-// the release says so, and leaves the key to the other.
+// Another program takes the lock by force, and the work finishes before the next renewal. The release
+// must report the loss, and leave the other program's key alone.
 func TestDoTellsThatAnotherProgramTookTheLock(t *testing.T) {
 	t.Parallel()
 	one, three := startRedlock(t, 1), startRedlock(t, 3)
@@ -145,7 +145,7 @@ func TestAForeignHolderIsWaitedFor(t *testing.T) {
 	}
 }
 
-// The holder wakes nobody, and is gone long before the next poll.
+// The foreign holder sends no wake-up, and releases long before the waiter's next regular poll.
 func TestAForeignLockThatIsFreedBeforeTheDeadlineIsAcquired(t *testing.T) {
 	synctest.Test(t, freedInTime)
 }
@@ -168,7 +168,7 @@ func freedInTime(t *testing.T) {
 	} {
 		c := newLocks(t, test.b, nil)
 		if err := c.Mutex("other").Do(t.Context(), func(context.Context, *pawl.Lease) error { return nil }); err != nil {
-			t.Fatal(err) // it connects
+			t.Fatal(err) // this first call only opens the connections
 		}
 		for _, limit := range []time.Duration{390 * time.Millisecond, 2 * time.Second} {
 			for _, s := range test.servers {

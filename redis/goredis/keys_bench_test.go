@@ -40,13 +40,13 @@ func locker(b *testing.B, c *client) func(ctx context.Context, key string) {
 
 func newOrder() string { return "order/" + rand.Text() }
 
-// figure returns the number after name and a colon, at the start of a line.
+// figure returns the number from the line of text that starts with name and a colon.
 func figure(b *testing.B, text, name string) float64 {
 	m := regexp.MustCompile(`(?m)^` + name + `: ?(\d+)`).FindStringSubmatch(text)
 	if m == nil {
 		b.Fatalf("got no %s in %.200q", name, text)
 	}
-	n, _ := strconv.ParseFloat(m[1], 64) // it is digits
+	n, _ := strconv.ParseFloat(m[1], 64) // the pattern matches only digits
 	return n
 }
 
@@ -73,8 +73,8 @@ func BenchmarkAllocations(b *testing.B) {
 	}
 }
 
-// BenchmarkServerInstructions counts the instructions of the server for a lock and unlock of a new
-// key, without the kernel's. It needs valgrind.
+// BenchmarkServerInstructions counts the user-space CPU instructions that the server needs to lock and
+// unlock a new key. It needs valgrind.
 func BenchmarkServerInstructions(b *testing.B) {
 	testserver.Require(b, "valgrind", "valgrind")
 	for _, policy := range []string{"noeviction", "volatile-lru"} {
@@ -93,7 +93,7 @@ func BenchmarkServerInstructions(b *testing.B) {
 				if err := c.rdb.Ping(b.Context()).Err(); err != nil {
 					b.Fatal(err)
 				}
-				files, _ := filepath.Glob(counts + ".*") // the pattern is sound
+				files, _ := filepath.Glob(counts + ".*") // the pattern is valid
 				for _, file := range files {
 					text, err := os.ReadFile(file)
 					if err != nil {
@@ -148,7 +148,8 @@ func BenchmarkReleasedKeys(b *testing.B) {
 	}
 }
 
-// BenchmarkReleasedKeysFromPython does the same through the Python package. It needs pawl in the path.
+// BenchmarkReleasedKeysFromPython is BenchmarkReleasedKeys through the Python package. It needs pawl
+// in PATH.
 func BenchmarkReleasedKeysFromPython(b *testing.B) {
 	const keys = 100_000
 	testserver.Require(b, "pawl", "pawl")
@@ -162,7 +163,8 @@ func BenchmarkReleasedKeysFromPython(b *testing.B) {
 	})
 }
 
-// reportMemory reports what the server needs for work, which locks so many keys.
+// reportMemory runs work, which locks the given number of keys, and reports the throughput and the
+// server's memory use.
 func reportMemory(b *testing.B, s *testserver.Redis, keys int64, work func()) {
 	info := func(name string) float64 { return figure(b, s.Do("INFO").(string), name) }
 	before, began := info("used_memory"), time.Now()

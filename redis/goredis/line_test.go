@@ -13,8 +13,9 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// Three clients come again and again for a short time, and get no answers for half of it.
-// When they have gone, the queue is empty, and the next client gets the lock at once.
+// Three clients repeatedly wait with a short timeout, and the responses to the second half of their
+// attempts are lost. After the clients are closed, the queue must be empty, and the next client must
+// get the lock immediately.
 func TestWaitersThatGaveUpHoldUpNobody(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -47,17 +48,17 @@ func TestWaitersThatGaveUpHoldUpNobody(t *testing.T) {
 	all.Wait()
 	for _, p := range proxies {
 		p.Heal()
-		p.Cut() // requests are sent, but not answered any more
+		p.Cut() // break the connections whose responses were dropped
 	}
 	for _, c := range clients {
 		if err := c.Close(); err != nil {
-			t.Logf("Close: %v", err) // it goes on
+			t.Logf("Close: %v", err) // not a failure, because the withdrawals continue in the background
 		}
 	}
-	polltest.Until(t, "nobody is in the queue", func() bool { // long before their places end by themselves
+	polltest.Until(t, "nobody is in the queue", func() bool { // times out long before their places would expire
 		st, err := holder.Inspect(t.Context(), "k", 10)
 		return err == nil && st.Waiting == 0
 	})
 	holder.release(t, held)
-	holder.release(t, holder.must(t, holder.mutex("k"))) // at the first attempt
+	holder.release(t, holder.must(t, holder.mutex("k"))) // must succeed at the first attempt
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// The server has many keys of others, a million in a soak. List finds the holders in
-// small steps, so it does not delay other clients.
+// The server has many unrelated keys, a million with PAWL_SOAK=1. List must scan them in small steps,
+// so that it does not delay other clients.
 func TestListDoesNotStopTheServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("fills a server")

@@ -33,8 +33,8 @@ func commandsDuring(s *testserver.Redis, f func()) (n int) {
 	return n
 }
 
-// awaitInLine waits until n claims stand in the line of key. To ask the backend, which
-// looks at each, would be a load of its own.
+// awaitInLine waits until n claims are in the queue of key. It uses ZCARD, because Inspect reads the
+// waiters one by one, which would add load.
 func awaitInLine(t *testing.T, s *testserver.Redis, key string, n int) {
 	t.Helper()
 	polltest.Until(t, fmt.Sprintf("%d claims wait for %s", n, key), func() bool {
@@ -43,7 +43,6 @@ func awaitInLine(t *testing.T, s *testserver.Redis, key string, n int) {
 	})
 }
 
-// Those who wait are no burden to those who call.
 func TestACallCostsTheSameWithTenAndTenThousandWaiting(t *testing.T) {
 	t.Parallel()
 	testserver.Needs(t, testserver.NoRaceDetector)
@@ -86,7 +85,7 @@ func TestACallCostsTheSameWithTenAndTenThousandWaiting(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 3 {
-			// A client with a deadline has to know the server's clock.
+			// A new client has to learn the server's clock before it can send a deadline.
 			fresh := newClient(t, s.Addr)
 			call("first acquire of a client, refused", func() error {
 				ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -103,7 +102,7 @@ func TestACallCostsTheSameWithTenAndTenThousandWaiting(t *testing.T) {
 			call("renew", func() error { _, err := c.Renew(t.Context(), held); return err })
 			call("inspect", func() error { _, err := c.Inspect(t.Context(), key, 1); return err })
 		}
-		// The head of the line is found by asking: calls came in any order.
+		// The waiters joined concurrently, so only Inspect can tell their order.
 		state, err := c.Inspect(t.Context(), key, 9)
 		if err != nil || len(state.Holders) < 9 {
 			t.Fatalf("Inspect: got %d holders, %v", len(state.Holders), err)
@@ -111,7 +110,8 @@ func TestACallCostsTheSameWithTenAndTenThousandWaiting(t *testing.T) {
 		for _, next := range state.Holders[1:9] {
 			next := driver.Claim{Key: key, ID: next.ID, Weight: 1, Capacity: 1, TTL: time.Hour, Queue: true}
 			call("release, calling the next", func() error { return c.Release(t.Context(), held) })
-			// The waiter has a second to answer. Give it an hour, because the counting takes time.
+			// A woken waiter has a second to respond. Give it an hour, because counting the commands
+			// takes time.
 			claims := "pawl.claims:{lock:" + key + "}"
 			record := strings.Split(s.Do("HGET", claims, next.ID).(string), " ")
 			record[3] = fmt.Sprint(time.Now().Add(time.Hour).UnixMilli())
@@ -122,24 +122,23 @@ func TestACallCostsTheSameWithTenAndTenThousandWaiting(t *testing.T) {
 		return costs
 	}
 	few, many := measure(10), measure(10_000)
-	// Each waiter asks from time to time, to keep its place. So more waiters send more requests.
+	// Each waiter repeats its request periodically to keep its place, so that request must be cheap.
 	if got := few["acquire, waiting on"]; got > 16 {
 		t.Errorf("who waits on and changes nothing takes %d commands, want 16 at most", got)
 	}
 	for name, f := range few {
 		m := many[name]
 		switch {
-		case name == "inspect": // looks at no more than the first thousand
+		case name == "inspect": // it reads at most the first 1000 waiters
 			if m > 1020 {
 				t.Errorf("%s: %d commands with 10000 waiting, want that it looks at 1000", name, m)
 			}
-		case m > f+2: // two keys live longer if a millisecond has passed
+		case m > f+2: // if a millisecond has passed, the script also extends the TTL of two keys
 			t.Errorf("%s: %d commands with 10000 waiting, %d with 10", name, m, f)
 		}
 	}
 }
 
-// The keys may be as many as they like.
 func TestTenThousandKeysAreWaitedForOverOneConnection(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -153,7 +152,7 @@ func TestTenThousandKeysAreWaitedForOverOneConnection(t *testing.T) {
 	const keys = 10_000
 	held, waiting := make([]driver.Claim, keys), make([]driver.Claim, keys)
 	var waits sync.WaitGroup
-	each := func(f func(i int)) { // in batches
+	each := func(f func(i int)) { // calls f for each key, from 100 goroutines
 		var all sync.WaitGroup
 		for part := range 100 {
 			all.Go(func() {

@@ -17,8 +17,8 @@ import (
 // miniredis has no buffer, so it would deadlock with a client that is still writing a pipeline.
 type bufferedMiniredis struct{ *miniredis.Miniredis }
 
-// newMiniredis returns a server in this process whose keys expire by the clock,
-// fake or not.
+// newMiniredis returns an in-process server whose keys expire as time passes, on the real or the
+// virtual clock.
 func newMiniredis(t testing.TB) *bufferedMiniredis {
 	m := miniredis.NewMiniRedis()
 	m.ClockTTL(true)
@@ -26,7 +26,7 @@ func newMiniredis(t testing.TB) *bufferedMiniredis {
 	return &bufferedMiniredis{m}
 }
 
-// Dial connects.
+// Dial opens a connection that buffers the server's replies.
 func (m *bufferedMiniredis) Dial() (net.Conn, error) {
 	server, err := m.Miniredis.Dial()
 	if err != nil {
@@ -67,10 +67,10 @@ func (c *bufferedConn) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
-// dialMiniredis returns a client of the server that dial reaches.
+// dialMiniredis returns a go-redis client that connects through dial.
 func dialMiniredis(t testing.TB, dial func() (net.Conn, error)) *goredis.Client {
 	rdb := goredis.NewClient(&goredis.Options{
-		Addr:            "127.0.0.1:1", // an address, not a name: go-redis looks names up
+		Addr:            "127.0.0.1:1", // an IP address, because go-redis would resolve a host name
 		Protocol:        2,
 		DisableIdentity: true,
 		Dialer:          func(context.Context, string, string) (net.Conn, error) { return dial() },

@@ -16,7 +16,7 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// pooled returns a client whose pool is full of idle connections, and their wire.
+// pooled returns a client whose pool is full of idle connections, and the wire that carries them.
 func pooled(t *testing.T, o goredis.Options) (*goredis.Client, *wire.Wire) {
 	rdb, w := overWire(t, newMiniredis(t), o)
 	for range o.PoolSize {
@@ -67,7 +67,8 @@ func TestASlowServerKeepsItsConnections(t *testing.T) {
 	})
 }
 
-// The connections to the sentinel are dead too, so a new one to the master has to wait for them.
+// The connections to the sentinel are dead too, and a new connection to the master has to wait for the
+// sentinel.
 func TestDeadConnectionsToSentinelAreDroppedTogether(t *testing.T) {
 	t.Parallel()
 	for name, connect := range map[string]func(*testing.T, *testserver.Sentinel, *wire.Wire) (*goredis.Client, redis.Node){
@@ -93,7 +94,7 @@ func TestDeadConnectionsToSentinelAreDroppedTogether(t *testing.T) {
 			s, w := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Sentinels: 1, Steady: true}), new(wire.Wire)
 			t.Cleanup(w.Close)
 			rdb, node := connect(t, s, w)
-			user := userOf(t, rdb.WithTimeout(patience)) // the same pools, and time to fill them
+			user := userOf(t, rdb.WithTimeout(patience)) // shares the pools of rdb, with a timeout that is long enough to fill them
 			c := clientOn(t, node)
 			held := c.mutex("k")
 			held.TTL = time.Hour

@@ -19,7 +19,7 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// childEnv has the server's address in the processes that this test starts.
+// childEnv names the environment variable that passes the server's address to the child processes.
 const childEnv = "PAWL_TEST_REDIS_CHILD"
 
 func TestMain(m *testing.M) {
@@ -40,10 +40,9 @@ func TestMain(m *testing.M) {
 
 const holdsOfEach = 20
 
-// contend lets goroutines lock the same key again and again, and returns how often each
-// held it. Each holder writes to the store, in separate commands. It raises a counter,
-// which shows two holders at the same time. And it appends its token to a list, which
-// shows tokens out of order.
+// contend has several goroutines lock the same key repeatedly, and returns how often each held it.
+// Using separate commands, each holder increments a counter, which reveals overlapping holders, and
+// appends its token to a list, which reveals tokens that are out of order.
 func contend(ctx context.Context, rdb *goredis.Client, goroutines int) ([]int, error) {
 	b := adapter.New(rdb)
 	defer b.Close()
@@ -55,7 +54,7 @@ func contend(ctx context.Context, rdb *goredis.Client, goroutines int) ([]int, e
 		all.Go(func() {
 			for range holdsOfEach {
 				claim := c.mutex("k")
-				// One wait is limited, and not all: their sum depends on the machine.
+				// The timeout applies to each wait, because the total time depends on the machine.
 				wait, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("a lock was waited for in vain"))
 				g, err := c.lock(wait, claim)
 				cancel()
@@ -86,7 +85,8 @@ func contend(ctx context.Context, rdb *goredis.Client, goroutines int) ([]int, e
 	return holds, <-failed
 }
 
-// It is not parallel: each of the holds, one after the other, would wait for the goroutines of other tests.
+// This test is not parallel, because each of its many sequential holds would have to wait for the
+// goroutines of other tests.
 func TestManyProcessesOnOneKey(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it")

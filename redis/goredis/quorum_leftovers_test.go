@@ -15,9 +15,9 @@ import (
 	"github.com/pawlock/pawl/quorum"
 )
 
-// Two of five servers answer after up to 100 ms, in both directions. So most requests to
-// them are still under way when the others have decided. Still, long before the TTL
-// no server has a key of ours.
+// Two of the five servers have a round trip of up to 100 ms, so most requests to them are still in
+// flight when the others have decided. All lock keys must still be gone from every server long before
+// the TTL.
 func TestNoKeyIsLeftAfterTheRelease(t *testing.T) {
 	t.Parallel()
 	r := startRedlock(t, 5)
@@ -32,7 +32,7 @@ func TestNoKeyIsLeftAfterTheRelease(t *testing.T) {
 	ids := driver.NewIdentity("t")
 	const locks = 50
 	for i := range locks {
-		if i > 0 { // the first opens the connections, which takes several exchanges
+		if i > 0 { // no delay for the first lock, which needs several round trips to open the connections
 			for _, p := range slow {
 				p.Delay(testserver.Requests, rand.N(50*time.Millisecond))
 				p.Delay(testserver.Replies, rand.N(50*time.Millisecond))

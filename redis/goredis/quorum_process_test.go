@@ -20,11 +20,12 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// quorumChild has the servers' addresses, the resource's last, in the processes
-// of a round, how long they work, whether with a quarantine, and what is planted.
+// quorumChild names the environment variable that configures a round's child processes. It holds the
+// servers' addresses, with the resource's last, the duration, whether to use a quarantine, and the bug
+// to inject.
 const quorumChild = "PAWL_TEST_QUORUM_CHILD"
 
-// These mistakes can be planted in a round.
+// These are the bugs that a round can inject. The constant sound injects none.
 const (
 	sound      = ""
 	acceptsAll = "a guard that accepts all"
@@ -32,7 +33,7 @@ const (
 	oneCounter = "tokens of a counter that starts again"
 )
 
-// The test finds planted mistakes. A judge that finds nothing proves nothing.
+// This test injects bugs, to show that the checks of TestTokensRiseWhileServersFail can fail.
 func TestMistakesOfAQuorumAndItsGuardAreFound(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -48,7 +49,7 @@ func TestMistakesOfAQuorumAndItsGuardAreFound(t *testing.T) {
 	}
 }
 
-// TestQuorumProcess is a client process of a round, and of no use alone.
+// TestQuorumProcess is the main function of a round's child processes. On its own it is skipped.
 func TestQuorumProcess(t *testing.T) {
 	if os.Getenv(quorumChild) == "" {
 		t.Skip("is run by TestTokensRiseWhileServersFail")
@@ -75,19 +76,20 @@ func TestQuorumProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	// A planted mistake shows in three leases of one process, however slow the machine is.
+	// An injected bug shows within three leases of one process, so get at least three, however slow the
+	// machine is.
 	owed, patience := 0, time.Second
 	if plant != sound {
 		owed, patience = 3, time.Minute
 	}
-	finish := func() error { return nil } // the slow write of the lease before
+	finish := func() error { return nil } // finishes the paused write of the previous lease
 	for end := time.Now().Add(d); time.Now().Before(end) || owed > 0 && time.Since(end) < patience; {
 		ctx, cancel := context.WithDeadline(context.Background(), end.Add(patience))
 		sent := time.Now()
 		lease, err := client.Mutex("k").Acquire(ctx)
 		cancel()
 		if err != nil {
-			continue // an outage of a moment
+			continue // a brief outage
 		}
 		owed--
 		token := lease.Token()
@@ -108,14 +110,14 @@ func TestQuorumProcess(t *testing.T) {
 		if !stop() {
 			ended = <-lost
 		}
-		if deadline := lease.Deadline(); deadline.Before(ended) { // this process has paused
+		if deadline := lease.Deadline(); deadline.Before(ended) { // the lease expired while this process was paused
 			ended = deadline
 		}
 		straggler := make(chan error, 1)
-		go func() { straggler <- writeNowAndThen(resource, token, plant) }() // nobody waits for it
+		go func() { straggler <- writeNowAndThen(resource, token, plant) }() // this write races with the release
 		_ = lease.Release(context.Background())
 		fmt.Println("lease", lease.ID(), token.Number, sent.UnixNano(), answered.UnixNano(), ended.UnixNano())
-		time.Sleep(rand.N(50 * time.Millisecond)) // the next holder has written by then, or is about to
+		time.Sleep(rand.N(50 * time.Millisecond)) // by then the next holder has written, or is about to
 		wrote = append(wrote, writeNowAndThen(resource, token, plant), <-straggler)
 		if err := errors.Join(wrote...); err != nil {
 			t.Error(err)
@@ -126,7 +128,7 @@ func TestQuorumProcess(t *testing.T) {
 	}
 }
 
-// work writes with the lease for a while, or until it ends.
+// work writes to the resource a few times with token, and stops early if the lease is lost.
 func work(lease *pawl.Lease, resource *goredis.Client, token pawl.Token, plant string) error {
 	for range 1 + rand.IntN(6) {
 		if !lease.Valid() {
@@ -151,7 +153,7 @@ func writeNowAndThen(resource *goredis.Client, token pawl.Token, plant string) e
 	return write(resource, token, plant)
 }
 
-// beginWrite begins a write, which stands still in the guard until finish is called.
+// beginWrite starts a write that pauses inside the guard until finish is called.
 func beginWrite(resource *goredis.Client, token pawl.Token, plant string) (finish func() error) {
 	begun, goOn, done := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	go func() { done <- writeWithPause(resource, token, plant, func() { close(begun); <-goOn }) }()
@@ -167,8 +169,9 @@ func write(resource *goredis.Client, token pawl.Token, plant string) error {
 	return writeWithPause(resource, token, plant, func() {})
 }
 
-// writeWithPause writes to the resource, by way of its guard. The list of all writes has
-// those that were accepted in the order in which they took place.
+// writeWithPause writes to the resource through its guard, and calls pause in the middle. Each write
+// is appended to the list "writes", which has the accepted ones in the order in which they took
+// effect.
 func writeWithPause(resource *goredis.Client, token pawl.Token, plant string, pause func()) error {
 	ctx := context.Background()
 	guard, accepted := fenceredis.New(adapter.NewNode(resource)), fmt.Sprint(token.Number, true)

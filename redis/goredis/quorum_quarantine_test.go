@@ -14,8 +14,8 @@ import (
 	"github.com/pawlock/pawl/redis"
 )
 
-// Three of five nodes forget a lease at the same moment: without a quarantine the
-// key is granted again while its holder relies on it.
+// Three of five nodes lose a lease at the same time. Without a quarantine, the key is granted again
+// while its holder still relies on it.
 func TestAMajorityThatForgotGrantsNothing(t *testing.T) {
 	for _, guarded := range []bool{false, true} {
 		t.Run(fmt.Sprintf("quarantine=%v", guarded), func(t *testing.T) {
@@ -50,7 +50,7 @@ func TestAMajorityThatForgotGrantsNothing(t *testing.T) {
 			}
 			var next driver.Grant
 			if guarded {
-				polltest.Until(t, "three nodes in quarantine refuse", func() bool { // the others may decide first
+				polltest.Until(t, "three nodes in quarantine refuse", func() bool { // retry, because the outcome may be decided before all three have responded
 					if _, err = q.Acquire(ctx, claim()); err == nil {
 						t.Fatal("the key was granted again during the lease")
 					}
@@ -74,8 +74,7 @@ func TestAMajorityThatForgotGrantsNothing(t *testing.T) {
 	}
 }
 
-// inQuarantine counts the nodes that refused because they may have forgotten
-// something.
+// inQuarantine returns how many of the votes in err are refusals because of a quarantine.
 func inQuarantine(err error) (n int) {
 	var none *quorum.NoMajorityError
 	if !errors.As(err, &none) {

@@ -16,10 +16,10 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// Tokens are an hour ahead of all clocks, as they are when the clocks are set back by
-// an hour. Two nodes of three know the last one. One of them forgets it, and the other
-// dies when that has been reminded: the next token is greater all the same. Until then
-// the node that has forgotten grants nothing, however long that takes.
+// The tokens are an hour ahead of all clocks, as if the clocks had been set back. Two of the three
+// nodes know the last token. One of them loses it and is reseeded, and then the other dies. The next
+// token must still be higher. Until it is reseeded, the node that lost the token must grant nothing,
+// however long that takes.
 func TestTokensRiseWhateverTheClocksDoOnceANodeIsReseeded(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -82,7 +82,7 @@ func TestTokensRiseWhateverTheClocksDoOnceANodeIsReseeded(t *testing.T) {
 
 	r.servers[1].Do("FLUSHALL")
 	one := &client{Backend: nodes[1].Backend, ids: ids}
-	refusedFor(t, one, "other") // begins the quarantine
+	refusedFor(t, one, "other") // starts the quarantine
 	age(r.servers[1], strict.MaxTTL+strict.Slack)
 	polltest.Until(t, "all leases of before have ended", func() bool { return refusedFor(t, one, "other") == 0 })
 	if err := reseed(t.Context(), 1); !errors.Is(err, driver.ErrRefused) {
@@ -91,7 +91,7 @@ func TestTokensRiseWhateverTheClocksDoOnceANodeIsReseeded(t *testing.T) {
 
 	third.Heal()
 	polltest.Until(t, "the node is reseeded", func() bool { return reseed(t.Context(), 1) == nil })
-	r.servers[0].Kill() // the last one that had granted the token itself
+	r.servers[0].Kill() // the only node that still has the token from the grant itself
 	q = quorumOf(t, nodes, nil)
 	if next := acquire(); next.Grant.Token <= last.Grant.Token {
 		t.Errorf("token of a node that was reseeded and one that was not there: got %d, want more than %d", next.Grant.Token, last.Grant.Token)

@@ -21,7 +21,7 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// redlock is a number of servers, and the quorums on them.
+// redlock is a group of Redis servers on which tests create quorums.
 type redlock struct{ servers []*testserver.Redis }
 
 func startRedlock(t testing.TB, n int) *redlock {
@@ -41,7 +41,7 @@ func (r *redlock) addrs() []string {
 	return addrs
 }
 
-// nodesAt returns the nodes at addrs, and frees them when the test has ended.
+// nodesAt returns quorum nodes for the servers at addrs, and closes them when the test ends.
 func nodesAt(t testing.TB, addrs []string) []quorum.Node { return nodesWith(t, addrs, nil) }
 
 func nodesWith(t testing.TB, addrs []string, o *redis.Options) []quorum.Node {
@@ -74,10 +74,10 @@ func quorumOf(t testing.TB, nodes []quorum.Node, o *quorum.Options) *quorum.Back
 	return b
 }
 
-// A quorum keeps what it promises, with as many dead as may be, from the start or since it
-// was made. It gives up on its nodes after a third of the TTL, so a short TTL on the real
-// clock would test the machine. The guarantees that need a short TTL run the same scripts
-// in virtual time, and the others run on real servers.
+// The suite runs with all servers up, and with two of five dead, either from the start or since the
+// quorum was created. A quorum gives up on a node after a third of the TTL, so with a short TTL on the
+// real clock the result would depend on the machine's speed. The guarantees that need a short TTL
+// therefore run the same scripts in virtual time, and the others run on real servers.
 func TestConformanceOfAQuorum(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it")
@@ -119,7 +119,7 @@ func TestConformanceOfAQuorum(t *testing.T) {
 			}})
 		})
 		if test.later {
-			continue // nothing is connected by then, so in virtual time it is the same as TwoDead
+			continue // no connection is open yet when the nodes die, so in virtual time this case equals TwoDead
 		}
 		t.Run(test.name+"/virtual", func(t *testing.T) {
 			drivertest.Run(t, drivertest.Harness{TTL: 3 * time.Second, Skip: untimed, Wrap: synctest.Test, New: func(t *testing.T) drivertest.Store {
@@ -130,10 +130,11 @@ func TestConformanceOfAQuorum(t *testing.T) {
 	}
 }
 
-// virtualNodes returns n nodes for a bubble. After kill, the first mortal ones take no connections.
+// virtualNodes returns n miniredis nodes for a synctest bubble. After a call of kill, the nodes with
+// an index below mortal refuse connections.
 func virtualNodes(t *testing.T, n, mortal int) (nodes []quorum.Node, kill func()) {
 	var killed atomic.Bool
-	t.Cleanup(func() { time.Sleep(time.Minute) }) // go-redis goes on dialling for a moment
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // go-redis keeps dialling for a while
 	for i := range n {
 		m := newMiniredis(t)
 		b := adapter.New(dialMiniredis(t, func() (net.Conn, error) {
@@ -158,6 +159,6 @@ func TestAQuorumPassesTheSharedStoreTests(t *testing.T) {
 		return quorumOf(t, probed(t, addrs), &quorum.Options{Timeout: time.Minute})
 	}
 	storetest.Run(t, func() driver.Backend { return connect(t, addrs) })
-	// A node gets a third of the TTL to answer, which must outlast a pause.
+	// A node gets a third of the TTL to respond, which must be longer than a pause of the test process.
 	storetest.RunWire(t, storetest.Server{Addrs: addrs, Connect: connect, TTL: 18 * time.Second})
 }

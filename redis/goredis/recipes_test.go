@@ -26,8 +26,7 @@ func TestRecipes(t *testing.T) {
 	}})
 }
 
-// A quorum of real servers has the recipes that take no shares, and refuses the
-// others.
+// A quorum of real servers supports the recipes that need no shares, and rejects the others.
 func TestRecipesOfAQuorum(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")

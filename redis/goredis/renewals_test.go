@@ -30,8 +30,9 @@ func lockOf(t testing.TB, l *pawl.Lock) *pawl.Lease {
 	return lease
 }
 
-// An administrator deletes the key of a lock. Its holder learns of it at the next
-// renewal, by a signal and by every answer. After that it may acquire the lock again.
+// An administrator deletes a lock's key. The holder learns of it at its next renewal: the lease's
+// context is cancelled, and every call returns ErrLost. After that, the holder can acquire the lock
+// again.
 func TestADeletedLockIsLostAtTheNextRenewal(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -40,7 +41,7 @@ func TestADeletedLockIsLostAtTheNextRenewal(t *testing.T) {
 	s.Do("DEL", "lock:k")
 	select {
 	case <-lease.Context(t.Context()).Done():
-	case <-time.After(patience): // half of the TTL: by the clock alone it is not told so soon
+	case <-time.After(patience):
 		t.Fatal("the holder was not told")
 	}
 	var lost *pawl.LostError

@@ -17,11 +17,12 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// A repeating node sends each script twice and passes on the second answer, as a proxy may.
+// A repeating node sends each script twice and returns the second response, as a proxy that retries
+// may do.
 type repeating struct {
 	redis.Node
 	between *func()     // runs between the two copies of each script
-	turn    *sync.Mutex // a large batch would fill the pipe to miniredis both ways
+	turn    *sync.Mutex // serializes requests, because a large batch would fill the pipe to miniredis in both directions
 }
 
 func (n repeating) twice(send func() (any, error)) (any, error) {
@@ -45,7 +46,7 @@ func (n repeating) Eval(ctx context.Context, script string, keys []string, args 
 	return n.twice(func() (any, error) { return n.Node.Eval(ctx, script, keys, args...) })
 }
 
-// The clock of miniredis stands still, so no pause can end a receipt.
+// Keys don't expire with real time here, so a pause of the test process can't expire a receipt.
 func TestARequestThatIsExecutedTwiceReportsNoLoss(t *testing.T) {
 	m := newMiniredis(t)
 	m.ClockTTL(false)
@@ -68,7 +69,7 @@ func TestARequestThatIsExecutedTwiceReportsNoLoss(t *testing.T) {
 			return c.Release(t.Context(), held)
 		},
 	} {
-		for _, weight := range []int{2, 3} { // a share, and all of the key
+		for _, weight := range []int{2, 3} { // a share, and the whole key
 			t.Run(fmt.Sprint(name, weight), func(t *testing.T) {
 				between := func() {}
 				b, err := redis.New(repeating{adapter.NewNode(rdb), &between, new(sync.Mutex)}, nil)
@@ -81,7 +82,7 @@ func TestARequestThatIsExecutedTwiceReportsNoLoss(t *testing.T) {
 					return driver.Claim{Key: t.Name(), ID: c.ids.Next(), Weight: weight, Capacity: 3, TTL: time.Hour}
 				}
 				held := c.must(t, claim())
-				between = func() { // a keep runs out, and another client comes and goes
+				between = func() { // any Keep expires, and another client acquires and releases
 					m.FastForward(2 * time.Second)
 					next := other.mutex(held.Key)
 					if next.Grant, err = other.Acquire(t.Context(), next); err == nil {
@@ -148,7 +149,8 @@ func TestAUserWhoMayNotWriteReceiptsReleases(t *testing.T) {
 	}
 }
 
-// The server has its smallest limits. The keys are the longest, and each of their bytes is escaped.
+// The server has the smallest possible size limits. The lock keys have the maximum length, and consist
+// of bytes that must be escaped.
 func TestADeadClientsKeysExpireAndDoNotPreventARestart(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{
 		Args: strings.Fields("--proto-max-bulk-len 1mb --client-query-buffer-limit 1mb --appendonly yes --appendfsync always"),
@@ -171,7 +173,7 @@ func TestADeadClientsKeysExpireAndDoNotPreventARestart(t *testing.T) {
 	s.Kill()
 	s.Start()
 	keys := lasting(s)
-	if len(keys) != 9 { // two locks with a queue, claims and a fence each, and one set of shares
+	if len(keys) != 9 { // a lock, queue, claims and fence key for each of two locks, and one set of shares
 		t.Errorf("got %d keys after the restart, want 9", len(keys))
 	}
 	for _, key := range keys {

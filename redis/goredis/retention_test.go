@@ -29,7 +29,7 @@ func retaining(t *testing.T, node redis.Node, prefix string, r redis.Retention) 
 	return &client{Backend: b, ids: driver.NewIdentity("host:1")}
 }
 
-// standingServer returns a server on which time passes only when the test says so.
+// standingServer returns a server whose clock advances only when the test moves it.
 func standingServer(t *testing.T) (*miniredis.Miniredis, redis.Node) {
 	m := miniredis.RunT(t)
 	m.SetTime(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
@@ -146,7 +146,8 @@ func TestReleasedKeysLeaveACluster(t *testing.T) {
 	}
 }
 
-// A shardingNode refuses requests with a slot counter, as a proxy does that has another hash function.
+// A shardingNode rejects requests that include a slot counter, as a sharding proxy with a different
+// hash function does.
 type shardingNode struct {
 	redis.Node
 	words string
@@ -188,7 +189,8 @@ func TestFencesLastADayIfAProxyRejectsTheSlotCounter(t *testing.T) {
 	}
 }
 
-// Such a proxy refuses the counter only for some keys. The others may have shortened fences.
+// A sharding proxy rejects the slot counter only for some keys. The fence keys of the others may have
+// had their TTL shortened, so the backend must keep using their counters.
 func TestAProxyThatRefusesOneSlotCounterHidesNoOther(t *testing.T) {
 	t.Parallel()
 	s := testserver.SharedRedis(t)

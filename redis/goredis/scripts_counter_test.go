@@ -2,7 +2,7 @@ package goredis_test
 
 import "strings"
 
-// counterTests give the scripts a slot counter.
+// counterTests returns the cases in which the scripts get a slot counter.
 func counterTests() []scriptTest {
 	const behind, ahead = "SET counter US-5::US-9 PX 50000", "SET counter US+100::US-9 PX 50000"
 	const asBehind, asAhead = "counter: US-5::US-9, 50000", "counter: US+100::US-9, 50000"
@@ -74,7 +74,8 @@ func counterTests() []scriptTest {
 	return tests
 }
 
-// A counter of another incarnation may be old, so tokens leap, but only once.
+// A counter that another incarnation of the server wrote may be out of date, so the token jumps ahead,
+// but only once.
 func counterQuarantineTests() (tests []scriptTest) {
 	for incarnation, want := range map[string]struct{ token, life string }{"0123abcd": {"US+101", "86501000"}, "INCARNATION": {"US+100", "86500000"}} {
 		tests = append(tests, scriptTest{

@@ -1,6 +1,6 @@
 package goredis_test
 
-// ARGV of take: ID, TTL, deadline, mode, candidate, tokens.
+// The ARGV of take.lua: ID, TTL, deadline, mode, candidate token, number of tokens.
 func takeTests() []scriptTest {
 	keys := []string{"lock", "claims", "fence"}
 	tests := []scriptTest{
@@ -59,7 +59,8 @@ func takeTests() []scriptTest {
 	return tests
 }
 
-// ARGV of leave: the value of the lock, the number of the request, the channel to tell.
+// The ARGV of leave.lua: the lock key's value, the request's number, and the channel on which to
+// publish the release.
 func leaveTests() []scriptTest {
 	held := []string{"SET lock me:7 PX 5000", "SET fence 7::me PX 50000"}
 	fence := []string{"fence: 7::me, 50000"}

@@ -37,8 +37,8 @@ func TestConformanceThroughSentinel(t *testing.T) {
 	})
 }
 
-// A master dies that has granted what no replica has heard of: the old holder is
-// told, the next one has a greater token, and those who wait go on.
+// A master dies after a grant that reached no replica. The old holder must learn of the loss, and the
+// waiter must get the lock with a higher token.
 func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartSentinel(t, testserver.SentinelOptions{Steady: true})
@@ -49,14 +49,14 @@ func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer locks.Close()
-	warm := other.must(t, other.mutex("warm")) // and to know the server's clock
+	warm := other.must(t, other.mutex("warm")) // connects, and learns the server's clock
 	other.release(t, warm)
 
 	master := s.Servers[0]
 	for _, r := range s.Servers[1:] {
 		r.Stop()
 	}
-	master.Do("CLIENT", "KILL", "TYPE", "replica") // or what was sent would arrive once they go on
+	master.Do("CLIENT", "KILL", "TYPE", "replica") // otherwise the replicas would receive the buffered writes when they resume
 	lease, err := locks.Mutex("k").Acquire(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -71,7 +71,8 @@ func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 	for _, r := range s.Servers[1:] {
 		r.Continue()
 	}
-	// A sentinel that fails over by itself also takes a slow master for dead, and loses more locks.
+	// Fail over by hand, because automatic failover would also treat a slow master as dead, and lose
+	// more locks.
 	s.Sentinels[0].Do("SENTINEL", "SET", s.Name, "failover-timeout", patience.Milliseconds())
 	polltest.Until(t, "the failover begins", func() bool { _, err := s.Sentinels[0].Try("SENTINEL", "FAILOVER", s.Name); return err == nil })
 	promoted := s.Master(master)
@@ -80,12 +81,12 @@ func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 	if a.claim.Grant.Token <= lease.Token().Number {
 		t.Errorf("token after the failover: got %d, want more than %d of the one that was lost", a.claim.Grant.Token, lease.Token().Number)
 	}
-	err = <-lost // at its next renewal: the end of its TTL would be another reason
+	err = <-lost // reported by the next renewal; an expired TTL would give a different reason
 	var le *pawl.LostError
 	if !errors.As(err, &le) || le.Reason != driver.Stolen && le.Reason != driver.Deleted {
 		t.Errorf("what the old holder is told: got %v, want that the lock is lost: stolen, or deleted", err)
 	}
-	// Calls come from the new master, too.
+	// Wake-ups must come from the new master too.
 	third := other.wait(t, other.mutex("k"))
 	other.awaitLine(t, "k", 1)
 	polltest.Until(t, "it listens at the new master", func() bool {
@@ -95,8 +96,8 @@ func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 	other.release(t, granted(t, third).claim)
 }
 
-// A server that is made a replica under its clients says READONLY: nothing is
-// granted, and a hold is neither renewed nor said to be lost.
+// A server that becomes a replica while clients are connected replies READONLY. Nothing is granted,
+// and a held lock is neither renewed nor reported as lost.
 func TestAServerThatIsNoMasterAnyMoreRefuses(t *testing.T) {
 	other := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0"}})
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -116,7 +117,7 @@ func TestAServerThatIsNoMasterAnyMoreRefuses(t *testing.T) {
 	}
 	refused("on a replica")
 	polltest.Until(t, "it has what its master has, nothing", func() bool { return s.Do("DBSIZE") == int64(0) })
-	refused("on a replica in sync") // that the key is not there means nothing
+	refused("on a replica in sync") // a key that is missing on a replica does not prove a loss
 	s.Do("CONFIG", "SET", "replica-serve-stale-data", "no")
 	other.Kill()
 	polltest.Until(t, "its master is down", func() bool { _, err := s.Try("GET", "k"); return err != nil })

@@ -22,7 +22,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// On Redis 6.2 the scripts have no flags. A server that may evict has no fast path.
+// Redis 6.2 does not support script flags. On a server that may evict keys, the backend does not use
+// the fast path.
 func TestConformanceOfOtherVersions(t *testing.T) {
 	t.Parallel()
 	var all sync.WaitGroup
@@ -42,7 +43,7 @@ func TestConformanceOfOtherVersions(t *testing.T) {
 	all.Wait()
 }
 
-// A cluster of Redis 6.2 has no channels for its shards, so its waiters poll.
+// A Redis 6.2 cluster has no sharded Pub/Sub, so its waiters poll.
 func TestRedis6AsAClusterAndBehindSentinel(t *testing.T) {
 	t.Parallel()
 	six := testserver.RedisOptions{Version: "6.2"}
@@ -104,7 +105,7 @@ func TestDurabilityErrorsNameTheMissingCommandOrPermission(t *testing.T) {
 	}
 }
 
-// A replica that lags behind must not say that a lock is lost or held.
+// A replica may lag behind, so its data must not be used to report a lock as lost or held.
 func TestAReplicaOfRedis6DecidesNothing(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{Version: "6.2"})
 	c := newClient(t, s.Addr)

@@ -9,7 +9,7 @@ import (
 	"github.com/pawlock/pawl/quorum"
 )
 
-// Answers that are too slow for a grant still renew a lease.
+// A response that would be too slow for a grant must still count for a renewal.
 func TestAQuorumWaitsForSlowRenewals(t *testing.T) {
 	t.Parallel()
 	var proxies []*testserver.Proxy

@@ -12,10 +12,10 @@ import (
 	adapter "github.com/pawlock/pawl/redis/rueidis"
 )
 
-// patience bounds what a test waits for.
+// patience is the timeout for anything that a test waits for.
 const patience = time.Minute
 
-// A client is one process, as far as the server can tell.
+// A client has its own connections and identity, so the server sees it as a separate process.
 type client struct {
 	driver.Backend
 	ids *driver.Identity
@@ -27,8 +27,8 @@ func connect(t testing.TB, addr string, options ...func(*rueidis.ClientOption)) 
 	for _, set := range options {
 		set(&o)
 	}
-	// By default a greeting has five seconds, and each connection a megabyte of buffers,
-	// which is slow to get under the race detector.
+	// By default the handshake times out after five seconds, and each connection gets a megabyte of
+	// buffers, which is slow to allocate under the race detector.
 	o.Dialer.Timeout = cmp.Or(o.Dialer.Timeout, patience)
 	o.ReadBufferEachConn, o.WriteBufferEachConn = 16<<10, 16<<10
 	c, err := rueidis.NewClient(o)
@@ -57,7 +57,7 @@ func (c *client) mutex(key string) driver.Claim {
 	return driver.Claim{Key: key, ID: c.ids.Next(), Weight: 1, Capacity: 1, TTL: time.Minute}
 }
 
-// must returns claim with its grant.
+// must acquires claim or fails the test, and returns claim with its grant.
 func (c *client) must(t testing.TB, claim driver.Claim) driver.Claim {
 	t.Helper()
 	g, err := c.Acquire(t.Context(), claim)

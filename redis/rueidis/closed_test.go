@@ -14,8 +14,8 @@ import (
 	adapter "github.com/pawlock/pawl/redis/rueidis"
 )
 
-// The server pauses, for less than a third of the TTL. The requests share a connection,
-// which rueidis closes when one of them gives up.
+// The server pauses for less than a third of the TTL. The requests share a connection, which rueidis
+// would close if one of them timed out.
 func TestAPauseOfTheServerFailsNobody(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c, err := pawl.New(adapter.New(connect(t, s.Addr)), &pawl.Options{TTL: 10 * time.Minute})
@@ -24,7 +24,7 @@ func TestAPauseOfTheServerFailsNobody(t *testing.T) {
 	}
 	defer c.Close()
 	for round := range 5 {
-		lease, err := c.Mutex("k").Acquire(t.Context()) // the server is quick
+		lease, err := c.Mutex("k").Acquire(t.Context()) // the client first sees a fast server
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -35,7 +35,7 @@ func TestAPauseOfTheServerFailsNobody(t *testing.T) {
 		var all sync.WaitGroup
 		for i := range 100 {
 			all.Go(func() {
-				time.Sleep(time.Duration(i) * 500 * time.Microsecond) // while others wait
+				time.Sleep(time.Duration(i) * 500 * time.Microsecond) // start while earlier requests are still waiting
 				lease, err := c.Mutex(fmt.Sprint("free", i)).TryAcquire(t.Context())
 				if err != nil {
 					t.Errorf("round %d: TryAcquire of a free key: %v", round, err)
@@ -52,7 +52,8 @@ func TestAPauseOfTheServerFailsNobody(t *testing.T) {
 	}
 }
 
-// SendToReplicas may send what only reads to a replica that knows nothing yet.
+// With SendToReplicas, rueidis may send read-only commands to a replica that does not have the lock
+// yet.
 func TestListReadsNoReplica(t *testing.T) {
 	s, replica := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
 	c := newClientOf(t, adapter.NewNode(connect(t, s.Addr, func(o *rueidis.ClientOption) {

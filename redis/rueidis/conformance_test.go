@@ -16,7 +16,7 @@ import (
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartRedis(t, testserver.RedisOptions{}) // its own: List scans all keys of a server
+	server := testserver.StartRedis(t, testserver.RedisOptions{}) // a dedicated server, because List scans all its keys
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
 			return storetest.Proxied(t, server.Addr, func(addr string) driver.Backend {

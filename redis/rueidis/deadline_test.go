@@ -56,7 +56,7 @@ func TestACallDoesNotWaitForADialBeyondItsDeadline(t *testing.T) {
 			})
 			hangs.Store(true)
 			shared.Close()
-			go func() { // the user's own commands, of which one dials
+			go func() { // send the application's own commands until one of them dials
 				for !dialing.Load() {
 					client.Do(t.Context(), client.B().Arbitrary("PING").Build())
 				}
@@ -79,7 +79,7 @@ func TestACallDoesNotWaitForADialBeyondItsDeadline(t *testing.T) {
 	}
 }
 
-// A deafClient ignores that a request is cancelled, as rueidis does while it reads an answer.
+// A deafClient ignores the cancellation of a request, as rueidis does while it reads a response.
 type deafClient struct {
 	rueidis.Client
 	reads func()
@@ -90,8 +90,8 @@ func (c deafClient) Do(context.Context, rueidis.Completed) rueidis.RedisResult {
 	return rueidis.NewErrorResult(context.Canceled)
 }
 
-// Rueidis closes its connection at the deadline of a cancelled request. The caller's next request
-// must not be on that connection by then.
+// Rueidis closes the connection at the deadline of a cancelled request that is still in flight. The
+// caller must wait for that request, or its next one could be on the connection when it is closed.
 func TestACallerWaitsForItsCancelledRequest(t *testing.T) {
 	t.Parallel()
 	client := connect(t, testserver.SharedRedis(t).Addr)

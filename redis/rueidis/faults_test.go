@@ -18,8 +18,8 @@ import (
 	adapter "github.com/pawlock/pawl/redis/rueidis"
 )
 
-// A connection that lets nothing pass is noticed within seconds, and the calls come
-// over another.
+// A subscription whose connection drops all traffic must fail within seconds, so that wake-ups can use
+// a new connection.
 func TestASilentSubscriptionEnds(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -51,11 +51,11 @@ func TestASilentSubscriptionEnds(t *testing.T) {
 	}
 }
 
-// A server that is down when its client is made does not matter.
 func TestAServerThatIsDownAtFirstIsFoundLater(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Kill()
-	// With several connections, one that the restart has broken could be found only by the last request.
+	// Use one connection. With several, the last request could be the first to use one that the restart
+	// has broken.
 	node, hangUp := adapter.Dial(rueidis.ClientOption{InitAddress: []string{s.Addr}, PipelineMultiplex: -1})
 	c := newClientOf(t, node, nil)
 	var all sync.WaitGroup
@@ -82,7 +82,8 @@ func TestAServerThatIsDownAtFirstIsFoundLater(t *testing.T) {
 	}
 }
 
-// If a caller stops waiting for a connection, it returns at once, and nothing was sent.
+// If the deadline passes during the dial, the call returns immediately, and with ErrRefused, because
+// nothing was sent.
 func TestADialIsNotWaitedForBeyondTheDeadline(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	p := testserver.StartProxy(t, s.Addr)

@@ -24,7 +24,7 @@ func TestIdleConnectionsWereClosed(t *testing.T) {
 		"shared":                {PipelineMultiplex: 3},
 		"DisableAutoPipelining": {DisableAutoPipelining: true},
 	} {
-		o.RingScaleEachConn = 6 // the default costs each of the many connections a thousand slots
+		o.RingScaleEachConn = 6 // the default allocates a thousand ring slots for each of the many connections
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			redistest.ClosedPool(t, with(o))

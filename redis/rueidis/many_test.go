@@ -37,14 +37,14 @@ func TestManyLeasesAreKept(t *testing.T) {
 	testserver.Needs(t, testserver.NoRaceDetector)
 	const (
 		ttl            = 30 * time.Second
-		mostGoroutines = 1500 // at once: 1024 renewals may be under way, and without that limit it would be 2000
+		mostGoroutines = 1500 // up to 1024 renewals may be in flight; without that limit there would be 2000 goroutines
 	)
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := adapter.New(connect(t, server.Addr))
 	defer b.Close()
 	var (
 		lost, renewed, failed atomic.Int64
-		least                 atomic.Int64 // of what was left of a lease when it was renewed
+		least                 atomic.Int64 // the least time that any lease had left when it was renewed
 	)
 	least.Store(math.MaxInt64)
 	client, err := pawl.New(clumsy(b), &pawl.Options{TTL: ttl, RenewEvery: *every, Observer: &pawl.Observer{
@@ -93,8 +93,8 @@ func TestManyLeasesAreKept(t *testing.T) {
 	each(t, all, release)
 }
 
-// A renewal that is under way has memory of its own, and on a slow machine there are always some.
-// So on Redis the test renews, and the client renews in virtual time.
+// A renewal in flight uses extra memory, and on a slow machine some are always in flight. On Redis the
+// test therefore renews explicitly. The client's automatic renewals are measured in virtual time.
 func TestALeaseIsSmall(t *testing.T) {
 	testserver.Needs(t, testserver.NoRaceDetector)
 	t.Run("on Redis", func(t *testing.T) {
@@ -108,7 +108,7 @@ func TestALeaseIsSmall(t *testing.T) {
 	})
 	t.Run("renewed by the client", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			defer time.Sleep(time.Second) // Close does not wait for a renewal that is under way
+			defer time.Sleep(time.Second) // Close does not wait for renewals in flight
 			var renewed atomic.Int64
 			keepsNothing := &backendtest.Faulty{
 				Backend: memory.New(nil),
@@ -116,7 +116,7 @@ func TestALeaseIsSmall(t *testing.T) {
 					return driver.Grant{Token: 1, Block: 1, TTL: c.TTL, Holder: c.ID}, nil
 				},
 				OnRenew: func(_ context.Context, c driver.Claim) (driver.Grant, error) {
-					time.Sleep(time.Millisecond) // so that as many are under way in each run
+					time.Sleep(time.Millisecond) // so that the same number of renewals is in flight in each run
 					renewed.Add(1)
 					return c.Grant, nil
 				},
@@ -134,9 +134,9 @@ func TestALeaseIsSmall(t *testing.T) {
 	})
 }
 
-// checkSize measures the memory of leases after renew has returned.
+// checkSize acquires many leases, calls renew, and then checks the memory per lease.
 func checkSize(t *testing.T, b driver.Backend, opts *pawl.Options, renew func([]*pawl.Lease)) {
-	const mostBytes = 1536 // of a lease, beyond its key
+	const mostBytes = 1536 // per lease, not counting its key
 	client, err := pawl.New(b, opts)
 	if err != nil {
 		t.Fatal(err)
@@ -150,7 +150,7 @@ func checkSize(t *testing.T, b driver.Backend, opts *pawl.Options, renew func([]
 	release := func(i int) error {
 		return polltest.Answer(t.Context(), func() error { return all[i].Release(t.Context()) })
 	}
-	first := all[:min(1000, *leases)] // connections, their buffers and the goroutines that renew are no lease's
+	first := all[:min(1000, *leases)] // warm up, so that connections, buffers and renewal goroutines are not counted as lease memory
 	each(t, first, acquire)
 	renew(first)
 	each(t, first, release)
@@ -166,7 +166,7 @@ func checkSize(t *testing.T, b driver.Backend, opts *pawl.Options, renew func([]
 	each(t, all, release)
 }
 
-// each runs f for all leases, a few at once.
+// each calls f with every index of all, from 64 goroutines.
 func each(t *testing.T, all []*pawl.Lease, f func(int) error) {
 	t.Helper()
 	var next atomic.Int64
@@ -190,12 +190,12 @@ func each(t *testing.T, all []*pawl.Lease, f func(int) error) {
 func heap() int64 {
 	var m runtime.MemStats
 	runtime.GC()
-	runtime.GC() // free the memory of pools
+	runtime.GC() // the second collection empties each sync.Pool
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)
 }
 
-// clumsy returns b, which loses one renewal in a hundred.
+// clumsy wraps b so that one renewal in a hundred fails.
 func clumsy(b driver.Backend) driver.Backend {
 	var renewals atomic.Int64
 	return &backendtest.Faulty{Backend: b, Before: func(_ context.Context, op backendtest.Op) error {

@@ -16,7 +16,7 @@ import (
 	adapter "github.com/pawlock/pawl/redis/rueidis"
 )
 
-// A swallowing connection loses the answer to the first script that it sends while armed is set.
+// A swallowing connection drops the response to the first script that it sends while armed is set.
 type swallowing struct {
 	net.Conn
 	armed *atomic.Bool
@@ -38,7 +38,7 @@ func (c *swallowing) Read(p []byte) (int, error) {
 	}
 }
 
-// Rueidis sends a command again if the ConnLifetime of its connection ends before the answer comes.
+// Rueidis resends a command if its connection reaches ConnLifetime before the response arrives.
 func TestAReleaseThatRueidisRepeatsIsNoLoss(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

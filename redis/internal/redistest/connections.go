@@ -75,7 +75,7 @@ func Deadlines(t *testing.T, connect Connect) {
 					defer cancel()
 					hang := time.AfterFunc(time.Minute, p.Heal)
 					err := call(ctx)
-					unsent := name == "Acquire" && errors.Is(err, driver.ErrRefused) // the deadline may pass before it begins
+					unsent := name == "Acquire" && errors.Is(err, driver.ErrRefused) // the deadline may pass before the request is sent
 					if !hang.Stop() || err == nil || errors.Is(err, driver.ErrHeld) || errors.Is(err, driver.ErrRefused) && !unsent {
 						t.Errorf("%s through a wire that lets nothing pass: got %v, want an unknown outcome at the deadline", name, err)
 					}
@@ -88,8 +88,8 @@ func Deadlines(t *testing.T, connect Connect) {
 	polltest.UntilNil(t, "the client works again", func() error { _, err := b.Inspect(patient(t), "k", 1); return err })
 }
 
-// SentOnce checks that a request whose answer was lost is not sent again. The client must have
-// one connection, and send no pings.
+// SentOnce checks that a request whose response was lost is not sent again. The client must have one
+// connection, and send no pings.
 func SentOnce(t *testing.T, connect Connect) {
 	s := start(t, "", "")
 	p := testserver.StartProxy(t, s.Addr)
@@ -129,8 +129,8 @@ func Evaluations(s *testserver.Redis) (n int) {
 	return n
 }
 
-// BrokenSubscription checks that a waiter gets the key, and listens again, after its subscription
-// was closed or has gone silent.
+// BrokenSubscription checks that a waiter subscribes again, and gets the key, after its Pub/Sub
+// connection was closed or has gone silent.
 func BrokenSubscription(t *testing.T, connect Connect) {
 	s := start(t, "", "")
 	p := testserver.StartProxy(t, s.Addr)
@@ -175,7 +175,7 @@ func BrokenSubscription(t *testing.T, connect Connect) {
 	})
 }
 
-// PoolSize is how many connections the pool of a client needs for [DeadPool].
+// PoolSize is the size that a client's connection pool must have for [DeadPool].
 const PoolSize = 48
 
 // DeadPool simulates a load balancer that silently drops all of a client's connections, while new
@@ -202,7 +202,8 @@ func DeadPool(t *testing.T, connect Connect) {
 	}
 }
 
-// FillPool leaves [PoolSize] idle connections in the pools of user, and opens its shared ones.
+// FillPool leaves [PoolSize] idle connections in the pools of user. It also opens the connections that
+// the user's commands share.
 func FillPool(t *testing.T, s *testserver.Redis, user User) {
 	t.Helper()
 	var all sync.WaitGroup

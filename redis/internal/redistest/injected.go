@@ -17,7 +17,7 @@ import (
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
-// Scripts are the scripts that the clients of a test have sent. The zero value is ready.
+// Scripts records the scripts that a test's clients have sent. The zero value is ready to use.
 type Scripts struct {
 	bySum sync.Map // SHA-1 sum -> script
 }
@@ -35,8 +35,8 @@ func Unhurry(source string) string {
 	return strings.ReplaceAll(source, "expiry), ms + 1000)", "expiry), ms + 3600000)")
 }
 
-// UnhurriedNode returns node with the scripts of [Unhurry]. The server must not have the real scripts
-// from another client.
+// UnhurriedNode wraps node so that it sends the scripts as [Unhurry] modifies them. No other client
+// may have loaded the unmodified scripts into the server.
 func UnhurriedNode(node redis.Node) redis.Node { return unhurried{node} }
 
 // UnhurriedBackend returns a backend on [UnhurriedNode], for tests that rely on the order of the queue.

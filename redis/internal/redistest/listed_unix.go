@@ -16,7 +16,8 @@ import (
 // Unhurried is a URL query with timeouts so long that they never end a wait for a frozen server.
 const Unhurried = "?dial_timeout=1h&read_timeout=1h"
 
-// Sentinels freezes each of three sentinels in turn. Then it stops the master that they announce.
+// Sentinels checks that locks work while any one of three sentinels is frozen, and that the error
+// names the announced master if that master is down.
 func Sentinels(t *testing.T, o storeurl.Opener) {
 	s := testserver.StartSentinel(t, testserver.SentinelOptions{Replicas: 1, Steady: true})
 	url := "redis+sentinel://" + strings.Join(s.Addrs(), ",") + "/" + s.Name + Unhurried

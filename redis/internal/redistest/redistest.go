@@ -1,4 +1,4 @@
-// Package redistest has the cases that the adapter of each client library must pass.
+// Package redistest has the tests that the adapter for each Redis client library must pass.
 package redistest
 
 import (
@@ -97,7 +97,7 @@ func URLs(t *testing.T, o storeurl.Opener) {
 		acquireOnRedlock(t, o, "redlock://"+strings.Join(servers, ","), nil)
 		same := []string{servers[0], testserver.StartProxy(t, servers[0]).Addr, testserver.StartProxy(t, servers[0]).Addr}
 		b, err := storeurl.Open("redlock://"+strings.Join(same, ",")+"?prefix=same:", o)
-		if err == nil { // Open has not waited for the probes
+		if err == nil { // Open may return before the probes have finished
 			defer b.Close()
 			polltest.Until(t, "the nodes answer", func() bool {
 				_, err = b.Acquire(patient(t), mutex("k"))

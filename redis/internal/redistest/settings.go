@@ -27,8 +27,8 @@ func Settings(t *testing.T, o storeurl.Opener) {
 	const user = "--user u on >p &* +@all "
 	for name, row := range map[string]struct {
 		version, args string
-		url           string // with HOST for the address; default redis://HOST
-		refused       error  // nil if locks work
+		url           string // HOST stands for the server's address; the default is redis://HOST
+		refused       error  // the expected error, or nil if locks work
 		word          string // text that the error must contain
 	}{
 		"6.2":                {version: "6.2"},
@@ -74,7 +74,8 @@ func Settings(t *testing.T, o storeurl.Opener) {
 	t.Run("twemproxy", func(t *testing.T) { twemproxy(t, o) })
 }
 
-// eviction checks that an evicted lock gets no second holder, from an old client or a new one.
+// eviction checks that an evicted lock is not granted again, either to an existing client or to a new
+// one.
 func eviction(t *testing.T, o storeurl.Opener) {
 	s := start(t, "", "--maxmemory-policy volatile-lru")
 	url := "redis://" + s.Addr + "?dial_timeout=1m"

@@ -13,8 +13,8 @@ import (
 	"github.com/pawlock/pawl/redis"
 )
 
-// Switchover lets a master and its replica change places behind one address, as hosted
-// services do. The old connections stay open. The very next renewal must reach the new master.
+// Switchover swaps the roles of a master and its replica behind one address, as hosted services do.
+// The old connections stay open. The very next renewal must reach the new master.
 func Switchover(t *testing.T, connect func(t *testing.T, addr string) redis.Node) {
 	if testing.Short() {
 		t.Skip("make test-all runs it")

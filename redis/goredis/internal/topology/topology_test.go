@@ -16,8 +16,8 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// A client that chooses a server by which ones it can reach would have another lock of
-// the same name there. So may one that hides what it is.
+// A client that picks its server among the reachable ones, such as a Ring, could get a second lock of
+// the same name on another server. A wrapper that hides the client's type might do the same.
 func TestAClientThatChoosesItsServerIsRefused(t *testing.T) {
 	t.Parallel()
 	ring := goredis.NewRing(&goredis.RingOptions{Addrs: map[string]string{"a": "127.0.0.1:1", "b": "127.0.0.1:2"}})
@@ -50,8 +50,8 @@ func TestAClientThatChoosesItsServerIsRefused(t *testing.T) {
 	}
 }
 
-// A struct that embeds a client counts as that client. The locks of a cluster are spread
-// over its masters, and all of them are listed.
+// A struct that embeds a client is treated like that client. For a cluster, this means that List finds
+// the locks on all masters.
 func TestAnEmbeddedClientIsKnown(t *testing.T) {
 	t.Parallel()
 	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
