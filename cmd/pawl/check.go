@@ -31,7 +31,7 @@ the enclosing pawl run, or else the one in PAWL_HANDLE.`,
 				return err
 			}
 			defer s.Close()
-			var first pawl.Holder // to end
+			var first pawl.Holder // the holder whose lease expires first
 			for _, h := range hs {
 				holder, err := retryUntilAnswered(func(ctx context.Context) (pawl.Holder, error) { return check(ctx, s, h) })
 				if err != nil {
@@ -56,12 +56,13 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 	if f.text != "" || f.file != "" {
 		return p.withHandle(f, key, p.readStore)
 	}
-	// A handle in the environment may be older than the run, or of another lock.
+	// Prefer the lock of the enclosing pawl run. PAWL_HANDLE may be older than that run, or belong to
+	// another lock.
 	one, other := innermost(key)
 	holder := os.Getenv("PAWL_HOLDER")
 	ofRun := one.Holder == holder
 	if !other {
-		ofRun = holder != "" && !f.given() // or acquire --export has set PAWL_LOCK
+		ofRun = holder != "" && !f.given() // with a handle, PAWL_LOCK comes from acquire --export, and not from a run
 	}
 	if ofRun && os.Getenv("PAWL_LOCK") == key {
 		token, err := strconv.ParseUint(os.Getenv("PAWL_FENCE"), 10, 64)
@@ -73,8 +74,8 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 	if !other {
 		return p.withHandle(f, key, p.readStore)
 	}
-	// The lock may be in another store than that of PAWL_URL, or of the
-	// configuration, which is better if it is the same, for it has the password.
+	// The run's store may differ from the one in PAWL_URL or the configuration. If both name the same
+	// store, keep the configured URL, because only that has the password.
 	backend := one.Backend
 	if !p.wasTyped("url") && storeName(p.urls) != backend {
 		if _, err := open.Parse(backend); err == nil {
@@ -85,7 +86,7 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 	return handles{{URL: backend, Key: key, ID: one.Holder, Grant: one.Fence, Token: one.Fence}}, s, err
 }
 
-// check returns what the store knows of h, or a *pawl.LostError if h does not hold its key.
+// check returns the store's record of h's claim, or a *pawl.LostError if h no longer holds its lock.
 func check(ctx context.Context, s *store, h handle.Handle) (pawl.Holder, error) {
 	holder, err := find(ctx, s, h.Key, h.ID)
 	switch {

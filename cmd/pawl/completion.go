@@ -16,8 +16,8 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
-// We have our own scripts. Those of cobra run what the user has typed so far, such as
-// $(rm x), and the one for bash needs another package.
+// pawl has its own completion scripts. Cobra's scripts evaluate what the user has typed so far, such
+// as $(rm x), and its bash script needs another package.
 //
 //go:embed completion
 var shellScripts embed.FS
@@ -70,7 +70,7 @@ func (p *program) completeLock(cmd *cobra.Command, args []string, begun string) 
 	return p.lockNames(cmd, begun)
 }
 
-// lockNames returns the names of locks that are held and begin so.
+// lockNames returns the names of the held locks that have the prefix begun.
 func (p *program) lockNames(cmd *cobra.Command, begun string) ([]string, cobra.ShellCompDirective) {
 	quiet := *p
 	quiet.quiet, quiet.err = true, io.Discard
@@ -90,9 +90,9 @@ func (p *program) lockNames(cmd *cobra.Command, begun string) ([]string, cobra.S
 		defer cancel()
 		for h, err := range s.List(ctx, begun) {
 			if err != nil {
-				continue // the others may still be read
+				continue // other locks may still be readable
 			}
-			if plain.Text(h.Key) == h.Key && !slices.Contains(names, h.Key) { // no key of control characters
+			if plain.Text(h.Key) == h.Key && !slices.Contains(names, h.Key) { // skip keys with control characters
 				names = append(names, h.Key)
 			}
 		}
@@ -128,8 +128,9 @@ func (p *program) completeRun(cmd *cobra.Command, args []string, begun string) (
 	return programs(begun), cobra.ShellCompDirectiveDefault
 }
 
-// typed returns the words after LOCK as they were typed, up to the one that is being
-// completed. cobra has removed a flag whose value may be next.
+// typed returns the words after LOCK as the user typed them, up to the one being completed. It
+// restores a last flag that cobra has removed because its value is being completed. For --flag=value,
+// it also sets begun to the value.
 func (p *program) typed(words []string, begun *string) []string {
 	n := len(p.args)
 	if n < 2 {
@@ -149,8 +150,7 @@ func (p *program) typed(words []string, begun *string) []string {
 	return words
 }
 
-// completeValue completes the value of a flag after LOCK, which is the last of
-// words.
+// completeValue completes the value of a flag that follows LOCK. That flag is the last of words.
 func (p *program) completeValue(cmd *cobra.Command, words []string, begun string) ([]string, cobra.ShellCompDirective) {
 	if len(words) > 0 {
 		name := strings.TrimLeft(words[len(words)-1], "-")
@@ -177,11 +177,11 @@ func flagNames(cmd *cobra.Command, begun string) []string {
 	return names
 }
 
-// programs returns the names of programs in PATH that begin so.
+// programs returns the names of the programs in PATH that have the prefix begun.
 func programs(begun string) []string {
 	var names []string
 	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
-		entries, _ := os.ReadDir(dir) // or nothing is offered
+		entries, _ := os.ReadDir(dir) // an unreadable directory offers no completions
 		for _, e := range entries {
 			if !strings.HasPrefix(e.Name(), begun) || plain.Text(e.Name()) != e.Name() {
 				continue
@@ -195,7 +195,7 @@ func programs(begun string) []string {
 	return slices.Compact(names)
 }
 
-// choices are the values of flags that have only so many.
+// choices maps each flag that takes one of a fixed set of values to those values.
 var choices = map[string][]string{
 	"on-lost":      {"kill", "signal:", "ignore"},
 	"on-request":   {"ignore", "signal:"},
@@ -209,13 +209,12 @@ var choices = map[string][]string{
 	"kill-signal":  {"TERM", "INT", "HUP", "QUIT", "USR1", "USR2", "KILL"},
 }
 
-// addChoices makes the shell complete the values of the flags of cmd, and of all commands
-// below it.
+// addChoices registers the completions for the flag values of cmd and all its subcommands.
 func (p *program) addChoices(cmd *cobra.Command) {
 	complete := func(f *pflag.Flag) {
 		switch values, ok := choices[f.Name]; {
 		case ok:
-			_ = cmd.RegisterFlagCompletionFunc(f.Name, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)) // once for each
+			_ = cmd.RegisterFlagCompletionFunc(f.Name, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)) // fails only if the flag is already registered
 		case f.Name == "also":
 			_ = cmd.RegisterFlagCompletionFunc(f.Name, func(cmd *cobra.Command, _ []string, begun string) ([]string, cobra.ShellCompDirective) {
 				return p.lockNames(cmd, begun)

@@ -18,7 +18,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// examination limits the time of the doctor. A silent server costs several timeouts.
+// examination is the time limit for pawl doctor. An unresponsive server costs several request
+// timeouts.
 const examination = time.Minute
 
 func (p *program) doctorCommand() *cobra.Command {
@@ -87,7 +88,7 @@ ignores paused holders, which no store can prevent, and clock steps, which you c
 	return cmd
 }
 
-// examine examines the store that was asked for.
+// examine runs the doctor's checks on the selected store.
 func (p *program) examine(o doctor.Options) (*doctor.Report, error) {
 	target, err := p.target()
 	if err != nil {
@@ -104,8 +105,9 @@ func (p *program) examine(o doctor.Options) (*doctor.Report, error) {
 	return report, nil
 }
 
-// whyUnreachable returns what pawl run would say of a store that seems to be down, or err.
-// To the doctor's own connections, a refused certificate looks like silence.
+// whyUnreachable returns the error that pawl run would report for a store that seems to be down, or
+// else err. It asks the real backend, because on the doctor's own connections a rejected certificate
+// looks like a server that does not respond.
 func whyUnreachable(target *storeurl.URL, err error) error {
 	err = (&store{target: target}).explain(err)
 	if classify(err) != exitUnreachable || !target.Secure() {
@@ -124,7 +126,7 @@ func whyUnreachable(target *storeurl.URL, err error) error {
 	return err
 }
 
-// diagnosis returns the exit code for a report.
+// diagnosis returns a failure if the store lacks a guarantee in require, or if a check has failed.
 func diagnosis(r *doctor.Report, require []string) error {
 	for _, promise := range require {
 		switch c := r.Promises.Of(promise); c.Answer {
@@ -183,7 +185,7 @@ func (p *program) printReport(r *doctor.Report) error {
 		}
 		fmt.Fprintf(w, "%s%s\n", g.Fault, cells)
 	}
-	_ = w.Flush() // to memory
+	_ = w.Flush() // writing to a buffer can't fail
 	for i, why := range reasons {
 		fmt.Fprintf(&b, "[%d] %s\n", i+1, plain.Text(why))
 	}
@@ -191,7 +193,7 @@ func (p *program) printReport(r *doctor.Report) error {
 	return stdoutFailure(err)
 }
 
-// explain prints what there is to know of a check.
+// explain prints the description of the check id, for --explain.
 func (p *program) explain(id string) error {
 	c, ok := open.Explain(id)
 	if !ok {

@@ -11,11 +11,11 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/waiting"
 )
 
-// forever is the --wait without an end.
+// forever is the duration that means no time limit.
 const forever = waiting.Forever
 
-// A durationFlag takes 30s, 5m, 1h30m, 2d4h, and bare or fractional numbers, which
-// are seconds.
+// A durationFlag accepts durations such as 30s, 5m, 1h30m and 2d4h. A number without a unit means
+// seconds, and may have a fraction.
 type durationFlag struct {
 	value   *time.Duration
 	forever bool // the word "forever" is allowed
@@ -72,11 +72,12 @@ func parseDuration(s string) (time.Duration, error) {
 	return d, nil
 }
 
-// parseUnits is time.ParseDuration, with days of 24 hours before the other units.
+// parseUnits is like time.ParseDuration, but also accepts a leading number of days, such as 2d4h. A
+// day is 24 hours.
 func parseUnits(s string) (time.Duration, error) {
 	days, rest, ok := strings.Cut(s, "d")
 	if !ok || strings.Trim(days, "0123456789.") != "" || strings.ContainsAny(rest, "+-") || rest != strings.TrimRight(rest, "0123456789.") {
 		return time.ParseDuration(s)
 	}
-	return time.ParseDuration(strings.Repeat(days+"h", 24) + rest) // which checks the sum for overflow
+	return time.ParseDuration(strings.Repeat(days+"h", 24) + rest) // repeat the number as hours, so that ParseDuration checks the sum for overflow
 }

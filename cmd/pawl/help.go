@@ -8,9 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// help writes the help of cmd. It shows the examples first, because most readers want one,
-// and then the commands. It is no template, because with package text/template the program
-// is a third larger.
+// help writes the help for cmd. The examples come first, because most readers want one, and then the
+// subcommands. It does not use a template, because text/template would make the binary a third larger.
 func help(w io.Writer, cmd *cobra.Command) {
 	if cmd.IsAdditionalHelpTopicCommand() {
 		fmt.Fprintln(w, strings.TrimSpace(cmd.Long))
@@ -50,7 +49,7 @@ func help(w io.Writer, cmd *cobra.Command) {
 	}
 }
 
-// helpTopics are the pages of pawl help that are about no command.
+// helpTopics returns the pages of pawl help that describe a topic and not a command.
 func helpTopics() []*cobra.Command {
 	return []*cobra.Command{
 		{Use: "stores", Long: storesHelp() + `

@@ -40,7 +40,7 @@ func (p *program) labCommand() *cobra.Command {
 	return cmd
 }
 
-// labClient is the command that scenarios run to have a client to stop and kill.
+// labClient is the subcommand with which a scenario starts a client process that it can pause or kill.
 const labClient = "client"
 
 func (p *program) labListCommand() *cobra.Command {
@@ -165,7 +165,7 @@ func (p *program) labRun(f *labFlags, name string) error {
 	return verdict(reports)
 }
 
-// showScenario prints the last of the reports for people.
+// showScenario prints the last of reports as text, unless --json is set.
 func (p *program) showScenario(f *labFlags, reports []lab.Report) error {
 	if f.asJSON {
 		return nil
@@ -176,7 +176,7 @@ func (p *program) showScenario(f *labFlags, reports []lab.Report) error {
 	return stdoutFailure(reports[len(reports)-1].Text(p.out, func(s string) string { return p.paint(p.out, bold, s) }))
 }
 
-// showScenarios prints and writes what is for all of the reports.
+// showScenarios writes the output that covers all reports: the HTML page and the JSON, if requested.
 func (p *program) showScenarios(f *labFlags, reports []lab.Report) error {
 	if f.page != "" {
 		var b bytes.Buffer
@@ -198,7 +198,7 @@ type labResult struct {
 	Scenarios []lab.Report `json:"scenarios"`
 }
 
-// verdict returns a failure unless all went as predicted.
+// verdict returns a failure unless every scenario ran and went as predicted.
 func verdict(reports []lab.Report) error {
 	var skipped, differ []string
 	for _, r := range reports {

@@ -69,7 +69,7 @@ func (p *program) survey(s *store) listing.Survey {
 	}
 }
 
-// surveyed gives the error of a survey its exit code.
+// surveyed converts an error from a [listing.Survey] into a failure with the right exit code.
 func (p *program) surveyed(s *store, err error) error {
 	if of, ok := errors.AsType[listing.StoreError](err); ok {
 		return p.inspectFailure(s, of.Err)

@@ -34,10 +34,10 @@ func (p *program) manCommand() *cobra.Command {
 	}
 }
 
-// writePages writes the page of cmd and those of the commands under it.
+// writePages writes the man pages of cmd and all its subcommands to dir.
 func writePages(cmd *cobra.Command, dir string) error {
 	name := filepath.Join(dir, pageName(cmd)+".1")
-	_ = inuse.Retry(context.Background(), func() error { return os.Remove(name) }) // it may be a link that somebody else has put there
+	_ = inuse.Retry(context.Background(), func() error { return os.Remove(name) }) // remove it first, because it may be a link that another user has planted
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
 	if err != nil {
 		return err
@@ -58,13 +58,12 @@ func writePages(cmd *cobra.Command, dir string) error {
 
 func pageName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandPath(), " ", "-") }
 
-// page returns the manual page of cmd, in the macros of man(7). Package doc of cobra
-// needs two libraries for that, which would make each start of the program a millisecond
-// slower.
+// page returns the man page of cmd, in man(7) macros. Cobra's doc package needs two more libraries for
+// that, which would add a millisecond to every start of the CLI.
 func page(cmd *cobra.Command) []byte {
-	cmd.InitDefaultHelpFlag() // it would come with the first use
+	cmd.InitDefaultHelpFlag() // cobra otherwise adds --help only when the command runs
 	var b bytes.Buffer
-	// No date, so that two builds are the same.
+	// Omit the date, so that builds are reproducible.
 	fmt.Fprintf(&b, ".TH \"%s\" \"1\" \"\" \"pawl %s\" \"pawl\"\n", strings.ToUpper(pageName(cmd)), roff.Replace(version))
 	fmt.Fprintf(&b, ".SH NAME\n%s \\- %s\n", roff.Replace(pageName(cmd)), roff.Replace(cmd.Short))
 	use := cmd.UseLine()
@@ -110,8 +109,8 @@ func page(cmd *cobra.Command) []byte {
 	return b.Bytes()
 }
 
-// writeText writes paragraphs. Lines that are indented are a table or an example, and
-// stay as they are.
+// writeText writes text as roff paragraphs. Indented lines are a table or an example, and keep their
+// layout.
 func writeText(b *bytes.Buffer, text string) {
 	table := false
 	for line := range strings.Lines(strings.Trim(text, "\n")) {
@@ -129,7 +128,7 @@ func writeText(b *bytes.Buffer, text string) {
 			continue
 		}
 		if strings.HasPrefix(line, ".") {
-			b.WriteString(`\&`) // else it is a macro
+			b.WriteString(`\&`) // roff would treat a leading dot as a macro
 		}
 		b.WriteString(roff.Replace(line) + "\n")
 	}
@@ -157,7 +156,7 @@ func writeOptions(b *bytes.Buffer, title string, flags *pflag.FlagSet) {
 			fmt.Fprintf(b, ` \fI%s\fP`, roff.Replace(value))
 		}
 		switch f.DefValue {
-		case "", "0", "0s", "false", "[]": // it says nothing
+		case "", "0", "0s", "false", "[]": // a zero default is not worth printing
 		default:
 			usage += fmt.Sprintf(" (default %s)", f.DefValue)
 		}

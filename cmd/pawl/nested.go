@@ -13,16 +13,17 @@ import (
 	"github.com/pawlock/pawl/internal/ctxvalue"
 )
 
-// An outerLock is one of PAWL_LOCKS: a lock that the caller runs under.
+// An outerLock is an entry of PAWL_LOCKS: a lock that an enclosing pawl run holds.
 type outerLock struct {
 	Lock    string `json:"lock"`
 	Mode    string `json:"mode"` // x, or s if it is shared
 	Holder  string `json:"holder"`
 	Fence   uint64 `json:"fence"`
-	Backend string `json:"backend"` // without password
+	Backend string `json:"backend"` // the store's URL, without a password
 }
 
-// outerLocks reads PAWL_LOCKS, outermost first. It ignores entries that are not ours.
+// outerLocks returns the entries of PAWL_LOCKS, outermost first. It returns nil if the variable is
+// unset or not in pawl's format.
 func outerLocks() []outerLock {
 	var locks []outerLock
 	if json.Unmarshal([]byte(os.Getenv("PAWL_LOCKS")), &locks) != nil {
@@ -31,7 +32,7 @@ func outerLocks() []outerLock {
 	return locks
 }
 
-// innermost returns the lock of PAWL_LOCKS on key that was acquired last.
+// innermost returns the most recently acquired entry of PAWL_LOCKS for key.
 func innermost(key string) (outerLock, bool) {
 	var found outerLock
 	ok := false
@@ -43,9 +44,9 @@ func innermost(key string) (outerLock, bool) {
 	return found, ok
 }
 
-// refuseDeadlock returns a failure if this process already runs under one of keys,
-// because it would wait for itself. The variable may be older than the lock, so it first
-// checks that the holder is still there.
+// refuseDeadlock returns a failure if an enclosing pawl run holds one of keys, because this process
+// would then wait for itself. PAWL_LOCKS can outlive a lock, so it first checks with the store that
+// the holder still exists.
 func (p *program) refuseDeadlock(s *store, keys []string) error {
 	for _, key := range keys {
 		for _, outer := range outerLocks() {
@@ -64,10 +65,11 @@ func (p *program) refuseDeadlock(s *store, keys []string) error {
 	return nil
 }
 
-// wholeLine asks Inspect for all there is.
+// wholeLine is the limit that makes Inspect return all holders and waiters.
 const wholeLine = driver.MaxBlock
 
-// find returns the claim of key that holds under the ID id, nil if none does. No replica answers.
+// find returns the holder of key with the given claim ID, or nil if there is none. It fails instead of
+// using a response that may be stale, such as that of a replica.
 func find(ctx context.Context, s *store, key, id string) (*pawl.Holder, error) {
 	state, err := s.Inspect(ctxvalue.RequireCurrent(ctx), key, wholeLine)
 	if err != nil {

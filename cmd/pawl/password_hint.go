@@ -67,8 +67,8 @@ func userMayBePassword(server *storeurl.URL) bool {
 	return server.User != "" && server.Password == "" && open.StoreOf(server).Schemes[0].Name == "redis"
 }
 
-// likelyPasswordMistake says what an editor or a file of variables may have done to a password. The password
-// stays as it is, because it may be right.
+// likelyPasswordMistake describes how an editor or an env file may have corrupted a password, or
+// returns "". pawl does not correct the password, because it may be right as it is.
 func likelyPasswordMistake(password string) string {
 	switch last := len(password) - 1; {
 	case strings.Contains(password, "\x00"):

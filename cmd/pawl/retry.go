@@ -7,8 +7,8 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
 )
 
-// retryUntilAnswered calls f until the store has answered, or patience is over. f must do no harm if
-// it is repeated.
+// retryUntilAnswered retries f until the store responds, or storeerror.FirstResponseTimeout has
+// passed. It must be safe to call f more than once.
 func retryUntilAnswered[T any](f func(context.Context) (T, error)) (T, error) {
 	return retryUntilAnsweredIf(f, func(error) bool { return true })
 }
@@ -30,7 +30,7 @@ func retryUntilAnsweredIf[T any](f func(context.Context) (T, error), safe func(e
 	}
 }
 
-// callUntilDone calls f, and waits no longer than for ctx whatever f does.
+// callUntilDone calls f, and returns as soon as ctx is done, even if f ignores ctx.
 func callUntilDone[T any](ctx context.Context, f func(context.Context) (T, error)) (T, error) {
 	type answer struct {
 		value T

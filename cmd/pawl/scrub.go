@@ -11,12 +11,13 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// removed stands where --scrub-env must not leave a gap. Without PAWL_URL a nested pawl would
-// use another store. Without any login, NATS may give it the locks of another account.
+// removed is the placeholder for a secret that --scrub-env can't simply delete. Without PAWL_URL, a
+// nested pawl would use a different store. Without any login, NATS may give it the locks of a
+// different account.
 const removed = "removed-by-scrub-env"
 
-// scrub returns environ without the passwords of stores. With the result a nested pawl uses the
-// store that it would use with environ, or fails. used is the store of this run.
+// scrub returns environ without store passwords. A nested pawl that gets the result either uses the
+// same store as it would with environ, or fails. The argument used is this run's store.
 func scrub(environ []string, used *storeurl.URL) []string {
 	environ, postgres := slices.Clone(environ), used.Scheme == "postgres"
 	for i, entry := range environ {
@@ -26,7 +27,7 @@ func scrub(environ []string, used *storeurl.URL) []string {
 		}
 	}
 	secrets := open.Secrets()
-	if postgres { // with another store they are not ours, and the command may be pg_dump
+	if postgres { // with any other store these are not pawl's, and a command such as pg_dump may need them
 		secrets = append(secrets, "PGPASSWORD", "PGSSLPASSWORD")
 	}
 	return slices.DeleteFunc(environ, func(entry string) bool {
@@ -35,8 +36,8 @@ func scrub(environ []string, used *storeurl.URL) []string {
 	})
 }
 
-// serverURL matches the URL of a pawl serve, which the packages for Python and Node take from
-// PAWL_URL. Its groups are the parts around the login.
+// serverURL matches the URL of a pawl serve, which the Python and Node packages accept in PAWL_URL.
+// Its two groups are the parts before and after the credentials.
 const serverURL = `^(?i)(https?://)(?:[^/?#]*@)?((?:[\w.-]+|\[[\w:.%]+\])(?::\d+)?(?:/[\w./~%-]*)?)$`
 
 // scrubURL returns raw without its secrets.
@@ -46,7 +47,7 @@ func scrubURL(raw string, used *storeurl.URL) string {
 		if parts := regexp.MustCompile(serverURL).FindStringSubmatch(raw); parts != nil {
 			return parts[1] + parts[2]
 		}
-		return removed // nobody knows where its password is
+		return removed // the URL can't be parsed, so any part of it may be a password
 	}
 	if user := publicUser(u, used); user != "" {
 		return strings.Replace(u.String(), "://", "://"+percent.Encode(user, `%:/@?#&=,;()[]"'<>`)+"@", 1)
@@ -54,8 +55,8 @@ func scrubURL(raw string, used *storeurl.URL) string {
 	return u.String()
 }
 
-// publicUser returns the user of u, unless that may be a secret. A user can choose the store: the
-// schema in PostgreSQL, and the account in NATS.
+// publicUser returns the user name of u, unless that may be a secret. The name is worth keeping
+// because it can select the store: the schema in PostgreSQL, and the account in NATS.
 func publicUser(u, used *storeurl.URL) string {
 	if len(u.Servers()) == 0 {
 		return ""
@@ -67,9 +68,9 @@ func publicUser(u, used *storeurl.URL) string {
 	}
 	switch store := open.StoreOf(u).Schemes[0].Name; {
 	case hasPassword || login.User == "":
-	case store == "nats": // a word alone before the @ is a token
+	case store == "nats": // in NATS, a user without a password is a token
 		return removed
-	case store == "redis": // and to redis-cli it is a password
+	case store == "redis": // redis-cli treats a user without a password as the password
 		return ""
 	}
 	return login.User

@@ -28,7 +28,7 @@ tokens there, as does any program that follows docs/internals/protocol.md. For M
 	}, fencesql.Migration)
 }
 
-// printSQL makes cmd print the migration for the dialect that the user names.
+// printSQL makes cmd print the SQL migration for the database that --dialect names.
 func (p *program) printSQL(cmd *cobra.Command, migration func(fencesql.Dialect) string) *cobra.Command {
 	var dialect string
 	cmd.Use = "sql --dialect postgres|mysql|sqlite"

@@ -10,16 +10,17 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// suggest returns a command of pawl for the lock key, in the store of this command.
+// suggest returns a pawl command line for the lock key that uses the same store as the current
+// command.
 func (p *program) suggest(command, key string, flags ...string) string {
 	return plain.LockCommand(command, key, append(flags, p.storeFlags()...)...)
 }
 
-// storeFlags returns the typed flags that choose the store. Without them a suggested command
-// would look at another store. They have no password, and no --password-command, which may
-// have one.
+// storeFlags returns the flags on the command line that select the store. Without them, a suggested
+// command would use a different store. The result contains no password, and omits --password-command,
+// which may contain one.
 func (p *program) storeFlags() (flags []string) {
-	if p.values == nil || p.wasTyped("url") { // before the settings are read, all is typed
+	if p.values == nil || p.wasTyped("url") { // before the settings are applied, all values come from the command line
 		for _, raw := range p.urls {
 			flags = append(flags, "--url", p.withoutPassword(raw))
 		}

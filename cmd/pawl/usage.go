@@ -13,9 +13,9 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
-// This file words the complaints of cobra and pflag for people.
+// This file turns the errors of cobra and pflag into helpful messages.
 
-// wrongFlag returns the failure for an error of the flags of cmd.
+// wrongFlag returns the failure for an error in parsing the flags of cmd.
 func (p *program) wrongFlag(cmd *cobra.Command, err error) *failure {
 	text := err.Error()
 	if e, ok := errors.AsType[*pflag.NotExistError](err); ok {
@@ -43,7 +43,8 @@ func wrongValue(e *pflag.InvalidValueError) string {
 	return e.Unwrap().Error()
 }
 
-// unknownFlag names the flag, and what may have been meant. It repeats no value, which may be a password.
+// unknownFlag returns the message for an unknown flag, with a suggestion if there is one. It never
+// echoes the flag's value, which may be a password.
 func (p *program) unknownFlag(cmd *cobra.Command, e *pflag.NotExistError) string {
 	typed := "--" + e.GetSpecifiedName()
 	if e.GetSpecifiedShortnames() != "" {
@@ -91,8 +92,8 @@ func (p *program) oneDash(cmd *cobra.Command) string {
 	return ""
 }
 
-// insteadOfFlag returns advice for a flag of flock, timeout and other programs. The advice
-// is for the commands that have the flag meant.
+// insteadOfFlag returns advice for a flag from another tool, such as flock or timeout. The advice
+// applies only to the pawl commands that have the flag named meant.
 func insteadOfFlag(typed string) (meant, advice string) {
 	switch typed {
 	case "--timeout":
@@ -134,7 +135,8 @@ func commandsWithFlag(parent *cobra.Command, name string) (paths []string) {
 	return paths
 }
 
-// usageArgs makes the complaint of a positional argument check a usage failure.
+// usageArgs wraps a validator of positional arguments, and replaces its error with a helpful usage
+// failure.
 func usageArgs(check cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if check(cmd, args) == nil {
@@ -145,7 +147,7 @@ func usageArgs(check cobra.PositionalArgs) cobra.PositionalArgs {
 		switch {
 		case len(args) == 0:
 			return usage("%s is missing: type %s %s (see %s --help)", wanted, cmd.Parent().CommandPath(), cmd.Use, path)
-		case slices.ContainsFunc(args, func(arg string) bool { return strings.Contains(arg, "://") }): // it may have a password
+		case slices.ContainsFunc(args, func(arg string) bool { return strings.Contains(arg, "://") }): // don't echo a URL, which may contain a password
 			return usage("%s takes the store after --url, or from PAWL_URL (see %s --help)", path, path)
 		case check(cmd, args[:1]) != nil:
 			return usage("%s takes only flags, but got the argument %s (see %s --help)", path, plain.Quote(args[0]), path)
@@ -156,7 +158,7 @@ func usageArgs(check cobra.PositionalArgs) cobra.PositionalArgs {
 	}
 }
 
-// wrongUsage returns the failure for any other complaint of cobra.
+// wrongUsage returns the failure for any other error from cobra.
 func wrongUsage(err error) *failure {
 	if m := regexp.MustCompile(`\[(\S+) (\S+)\] were all set`).FindStringSubmatch(err.Error()); m != nil {
 		return usage("use either --%s or --%s, not both", m[1], m[2])

@@ -108,7 +108,8 @@ failure may miss them all. Ctrl-C stops the test early and prints the results so
 	return cmd
 }
 
-// openForAnotherClient returns the backend of another process that uses the same store.
+// openForAnotherClient opens a backend for one more simulated process of pawl verify. Its requests go
+// over the wires that lay returns.
 func (s *store) openForAnotherClient(ctx context.Context, lay func() *verify.Wire) (driver.Backend, error) {
 	switch {
 	case s.target.Promises().Private:
@@ -131,14 +132,14 @@ func (s *store) openForAnotherClient(ctx context.Context, lay func() *verify.Wir
 	return withRelogin(b, s.password), nil
 }
 
-// shared is a backend that is not closed with each of its users.
+// shared wraps a backend that several users share, and ignores their calls of Close.
 type shared struct{ driver.Backend }
 
 // Close implements driver.Backend.
 func (shared) Close() error { return nil }
 
-// untilStopped returns a context that ends at the first signal that asks this process to
-// stop. A second signal ends the process at once, without tidying up.
+// untilStopped returns a context that is cancelled by the first stop signal. After that, SIGINT,
+// SIGTERM or SIGHUP kills the process immediately, without cleanup.
 func untilStopped() context.Context {
 	ctx, stop := context.WithCancel(context.Background())
 	signals := proc.Catch()
@@ -154,7 +155,8 @@ func untilStopped() context.Context {
 	return ctx
 }
 
-// inconclusiveFailure says why there is nothing to judge.
+// inconclusiveFailure returns the failure for a run that had no hand-over or no renewal, and so proves
+// nothing.
 func inconclusiveFailure(s *store, r *verify.Result) *failure {
 	code, why := exitUnreachable, "use a longer --duration"
 	if r.Trouble != nil {
@@ -179,12 +181,12 @@ type verifyResult struct {
 	Took       int64           `json:"took_ms"`
 	TTL        int64           `json:"ttl_ms"`
 	Grants     int             `json:"grants"`
-	Handovers  int             `json:"handovers"` // grants to another client than the one before
+	Handovers  int             `json:"handovers"` // grants to a different client than the previous holder
 	WaitP50    int64           `json:"wait_p50_ms"`
 	WaitP99    int64           `json:"wait_p99_ms"`
 	FirstFence uint64          `json:"first_fence"`
 	LastFence  uint64          `json:"last_fence"`
-	Refused    int             `json:"refused_writes"` // whose token was stale
+	Refused    int             `json:"refused_writes"` // writes that were rejected for a stale token
 	Forgotten  int             `json:"forgotten"`      // locks that the store took from their holders
 	Left       int             `json:"left"`           // claims that are still in the store
 	Faults     faultsJSON      `json:"faults"`
@@ -218,7 +220,7 @@ func verifyToJSON(name string, clients int, r *verify.Result) verifyResult {
 	return j
 }
 
-// toldViolations is how many violations are told in words.
+// toldViolations is the maximum number of violations that the text output describes.
 const toldViolations = 5
 
 func (p *program) printVerdict(name string, clients int, r *verify.Result, page htmlFile) error {
@@ -253,7 +255,7 @@ func (p *program) printVerdict(name string, clients int, r *verify.Result, page 
 	if r.Left > 0 {
 		row("left", "%s under %s that could not be released", plain.Count(r.Left, "lock request", "lock requests"), verify.Prefix)
 	}
-	_ = w.Flush() // to memory
+	_ = w.Flush() // writing to a buffer can't fail
 	switch {
 	case page != "":
 		fmt.Fprintf(&b, "%s has a timeline of the holders\n", plain.Text(string(page)))

@@ -54,13 +54,14 @@ func (p *program) printVersion() error {
 	return stdoutFailure(err)
 }
 
-// version is the version of pawl. The packages in clients and CHANGELOG.md have the same.
+// version is pawl's version. It must match CHANGELOG.md and the packages in clients.
 const version = "0.21.0"
 
-// release is the tag or commit that the linker was told, of a release.
+// release is the tag or commit of a release build. The linker sets it.
 var release string
 
-// build returns what tells this program from others of its version, or "".
+// build returns an identifier that distinguishes this binary from other builds of the same version, or
+// "".
 func build() string {
 	if info, ok := debug.ReadBuildInfo(); ok && release == "" && info.Main.Version != "(devel)" {
 		return info.Main.Version

@@ -9,20 +9,19 @@ import (
 	"path/filepath"
 )
 
-// Resolve returns the path of the command name, looked for in PATH as a shell
-// does, or a [*StartError].
+// Resolve looks up the command name in PATH, as a shell does. It returns its path, or a [*StartError].
 func Resolve(name string) (string, error) {
 	path, err := exec.LookPath(name)
 	switch {
 	case err == nil, errors.Is(err, exec.ErrDot):
-		return path, nil // a relative entry in PATH is the user's wish
+		return path, nil // accept a relative entry in PATH, because the user has put it there
 	case errors.Is(err, exec.ErrNotFound) && inPath(name):
 		return "", &StartError{name, NotExecutable, "permission denied"}
 	}
 	return "", NotStarted(name, err)
 }
 
-// inPath reports whether PATH has a file name, be it executable or not.
+// inPath reports whether a directory in PATH has a regular file called name, executable or not.
 func inPath(name string) bool {
 	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
 		if info, err := os.Stat(filepath.Join(dir, name)); err == nil && info.Mode().IsRegular() {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// The exit status of a command if nobody can know it any more.
+// exitUnknown is the status that is reported for a command whose real status is lost.
 const exitUnknown = syscall.WaitStatus(255 << 8)
 
 func exitOf(status syscall.WaitStatus) Exit {
@@ -19,19 +19,19 @@ func exitOf(status syscall.WaitStatus) Exit {
 	return Exit{Code: status.ExitStatus()}
 }
 
-// Die ends this process as e did, by the same signal if the parent can see the
-// difference. A shell script stops at Ctrl-C only if its command was ended by it. Die
-// never returns.
+// Die exits this process the same way as e, and never returns. For SIGINT, SIGTERM, SIGHUP and SIGKILL
+// it kills itself with the same signal, because the parent can act on the difference: a shell script
+// stops on Ctrl-C only if its command died from SIGINT.
 func (e Exit) Die() {
 	switch e.Signal {
 	case syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGKILL:
 		if os.Getpid() == 1 {
-			break // the kernel keeps process 1 from its own signals
+			break // the kernel does not let PID 1 kill itself with a signal
 		}
 		_ = syscall.Setrlimit(syscall.RLIMIT_CORE, &syscall.Rlimit{})
 		signal.Reset(e.Signal)
 		if syscall.Kill(os.Getpid(), e.Signal) == nil {
-			time.Sleep(time.Second) // the signal may reach another thread; ignored, it reaches none
+			time.Sleep(time.Second) // wait, because another thread may get the signal; if it is ignored, exit below
 		}
 	}
 	os.Exit(e.Code)

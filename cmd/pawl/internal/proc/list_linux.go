@@ -95,7 +95,7 @@ func findProcess(pid int) (Process, bool) {
 
 // readStat reads a process, and reports whether it is alive.
 func readStat(pid int) (p Process, ok bool) {
-	// The kernel writes the name in parentheses, and it may contain some.
+	// The process name is in parentheses, and may itself contain parentheses.
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return p, false
@@ -127,7 +127,7 @@ func readStat(pid int) (p Process, ok bool) {
 	}, err1 == nil && err2 == nil
 }
 
-// Descends reports whether the process pid is alive, and descends from this process.
+// Descends reports whether the process pid is alive, and a descendant of this process.
 func Descends(pid int) bool {
 	for known := true; known && pid > 1; {
 		if pid, known = parentOf(pid); pid == os.Getpid() {
@@ -147,8 +147,8 @@ func isStopped(pid int) bool {
 	return ok && p.stopped
 }
 
-// identity tells a process from a later one with the same number. A process that has
-// ended, and waits for its parent to notice, has another identity.
+// identity returns the start time of process pid, which distinguishes it from a later process with the
+// same PID. It returns 0 if the process has exited, even if it has not been reaped yet.
 func identity(pid int) uint64 {
 	p, ok := findProcess(pid)
 	if !ok {

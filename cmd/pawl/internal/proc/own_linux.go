@@ -9,15 +9,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ownChildren returns the children that package os/exec has started and not yet awaited, such
-// as the login plugin of a store. They are no part of a [Tree], and os/exec needs their status.
+// ownChildren returns the children that package os/exec has started and not yet waited for, such as a
+// store's credential plugin. They are not part of a [Tree], and must not be reaped, because os/exec
+// needs their exit status.
 //
-// A library starts them, so nobody can note them. But os/exec has a pidfd for each, from the
-// moment in which the child begins. Before Linux 5.4 it has none, and ownChildren finds nothing.
+// Libraries start these processes, so pawl can't record them. It finds them by the pidfd that os/exec
+// holds for each, from the moment that the child starts. Before Linux 5.4 there are no such pidfds,
+// and ownChildren finds nothing.
 func (t *Tree) ownChildren() (pids []int) {
 	t.signalling.Lock()
 	defer t.signalling.Unlock()
-	files, _ := os.ReadDir("/proc/self/fd") // or there are none to find
+	files, _ := os.ReadDir("/proc/self/fd") // if this fails, no children are found
 	for _, f := range files {
 		if target, _ := os.Readlink("/proc/self/fd/" + f.Name()); target != "anon_inode:[pidfd]" && !strings.HasPrefix(target, "pidfd:") {
 			continue

@@ -4,15 +4,15 @@ package proc
 
 import "slices"
 
-// A Process is one of a [Tree].
+// A Process is a member of a [Tree].
 type Process struct {
 	PID  int    // negative for a whole process group, whose members the system does not list
 	Name string // of its executable, as the kernel has it; foreign text. Empty if the system hides the process
 
-	started uint64 // with PID, tells it from a later process of the same number
-	parent  int    // 0 where that can't be told
-	group   int    // its process group; 0 where that can't be told
-	stopped bool   // by a signal; false where that can't be told
+	started uint64 // its start time, which distinguishes it from a later process with the same PID
+	parent  int    // 0 if unknown
+	group   int    // its process group; 0 if unknown
+	stopped bool   // it is stopped by a signal; false if unknown
 	ignores uint64 // bit n-1 is set if it ignores signal n
 }
 

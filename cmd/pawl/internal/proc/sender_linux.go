@@ -17,9 +17,9 @@ import (
 //
 // The handlers of signals belong to the whole process, and so do these variables.
 var (
-	sent        [65]uint32 // by number: 1 after a process has sent the signal
+	sent        [65]uint32 // by signal number: 1 if a process, and not the terminal, has sent the signal
 	goHandler   uintptr
-	noteAddress uintptr // of note
+	noteAddress uintptr // the address of the handler note
 )
 
 // An action is the kernel's struct sigaction.
@@ -30,19 +30,20 @@ type action struct {
 	mask     uint64
 }
 
-// noteSender prepares [typed] for s. Go must handle s already.
+// noteSender installs the handler note for s, so that [typed] works for it. Go's handler for s must
+// already be installed.
 func noteSender(s syscall.Signal) {
 	var a action
 	size := unsafe.Sizeof(a.mask)
 	_, _, err := syscall.RawSyscall6(syscall.SYS_RT_SIGACTION, uintptr(s), 0, uintptr(unsafe.Pointer(&a)), size, 0, 0)
-	if err != 0 || a.handler <= 1 || a.handler == noteAddress { // 0 and 1 are the default, and to ignore it
+	if err != 0 || a.handler <= 1 || a.handler == noteAddress { // 0 is SIG_DFL, and 1 is SIG_IGN
 		return
 	}
-	atomic.StoreUintptr(&goHandler, a.handler) // the same for all signals
+	atomic.StoreUintptr(&goHandler, a.handler) // Go uses the same handler for all signals
 	a.handler = noteAddress
 	_, _, _ = syscall.RawSyscall6(syscall.SYS_RT_SIGACTION, uintptr(s), uintptr(unsafe.Pointer(&a)), 0, size, 0, 0)
 }
 
-// typed reports whether s, which has just come, was typed at the terminal. It returns
-// false once for each signal that a process has sent.
+// typed reports whether the signal s that was just received came from the terminal. It clears the
+// mark, so it returns false only once for a signal that a process has sent.
 func typed(s syscall.Signal) bool { return atomic.SwapUint32(&sent[s], 0) == 0 }

@@ -6,5 +6,6 @@ import "syscall"
 
 func noteSender(syscall.Signal) {}
 
-// typed takes every signal for one that was typed: the sender can't be told here.
+// typed assumes that every signal came from the terminal, because the sender is unknown on this
+// platform.
 func typed(syscall.Signal) bool { return true }

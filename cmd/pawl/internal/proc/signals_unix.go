@@ -16,16 +16,16 @@ const WarnsBeforeKill = true
 // SignalName returns a name such as SIGTERM, or "" if s has none.
 func SignalName(s syscall.Signal) string { return unix.SignalName(s) }
 
-// Catch delivers the signals that are passed on to a command, and more. It leaves out HUP
-// and INT if this process was started to ignore them: nohup must stay in force, for this
-// process and for its command. For most other signals the Go runtime no longer knows
+// Catch returns a channel for the signals that pawl forwards to a command, and for those in more. It
+// omits SIGHUP and SIGINT if this process was started with them ignored, because nohup must keep
+// working for this process and its command. For most other signals, the Go runtime does not remember
 // whether they were ignored.
 func Catch(more ...os.Signal) <-chan os.Signal {
 	signals := make(chan os.Signal, 64)
 	for _, s := range append(more,
 		syscall.SIGTERM, syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT,
 		syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGCONT, syscall.SIGWINCH,
-		syscall.SIGALRM, // an alarm that was set before exec comes to us, but is meant for the command
+		syscall.SIGALRM, // an alarm that was set before exec is delivered to pawl, but meant for the command
 	) {
 		if signal.Ignored(s) {
 			continue
@@ -38,8 +38,8 @@ func Catch(more ...os.Signal) <-chan os.Signal {
 	return signals
 }
 
-// fromKeys reports whether a terminal sends s to the whole foreground group. It does so
-// for Ctrl-C, Ctrl-\, and a new size of its window.
+// fromKeys reports whether a terminal sends s to the whole foreground process group. It does for
+// Ctrl-C, Ctrl-\ and a window resize.
 func fromKeys(s syscall.Signal) bool {
 	return s == syscall.SIGINT || s == syscall.SIGQUIT || s == syscall.SIGWINCH
 }
@@ -48,10 +48,10 @@ func fromKeys(s syscall.Signal) bool {
 // A second INT makes Terraform abort without cleaning up.
 type Relay struct {
 	Tree  *Tree
-	Typed bool // the command was started in our process group, and that has a terminal
+	Typed bool // the command was started in pawl's process group, which has a terminal
 }
 
-// Pass passes s on, unless the terminal has sent it to the command as well.
+// Pass forwards s to the command, unless the command has also received it from the terminal.
 func (r *Relay) Pass(s os.Signal) {
 	number, ok := s.(syscall.Signal)
 	if !ok {
@@ -66,8 +66,8 @@ func (r *Relay) Pass(s os.Signal) {
 	r.Tree.Signal(number)
 }
 
-// inOurGroup reports whether the command is still in our process group. A shell, for
-// instance, makes one of its own.
+// inOurGroup reports whether the command is still in pawl's process group. An interactive shell, for
+// example, moves to its own.
 func (t *Tree) inOurGroup() bool {
 	group, err := syscall.Getpgid(t.pid)
 	return err == nil && group == syscall.Getpgrp()

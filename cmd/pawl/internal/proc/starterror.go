@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// Exit codes of a command that did not start, as shells have them.
+// The exit codes that shells use for a command that could not be started.
 const (
 	NotExecutable = 126
 	NotFound      = 127
@@ -16,7 +16,7 @@ const (
 
 // A StartError says why a command can't be started.
 type StartError struct {
-	Name string // as it was asked for
+	Name string // the command's name, as the user gave it
 	Code int    // NotExecutable or NotFound
 	Why  string
 }
@@ -24,7 +24,7 @@ type StartError struct {
 // Error implements the error interface.
 func (e *StartError) Error() string { return fmt.Sprintf("cannot run %q: %s", e.Name, e.Why) }
 
-// NotStarted says why name was not started.
+// NotStarted converts err, from looking up or starting the command name, into a [*StartError].
 func NotStarted(name string, err error) *StartError {
 	missing := errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist)
 	switch {

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// How the settings of a terminal are read and written.
+// The ioctl requests that read and write a terminal's settings.
 const (
 	getTermios = unix.TIOCGETA
 	setTermios = unix.TIOCSETAW
@@ -36,8 +36,8 @@ func parentOf(int) (parent int, known bool) { return 0, false }
 
 func isStopped(int) bool { return false }
 
-// identity is not to be had cheaply here: a number that is used again soon is
-// taken for the same process.
+// identity returns 0, because a process's start time is expensive to get on this platform. A PID that
+// is reused soon is therefore mistaken for the same process.
 func identity(int) uint64 { return 0 }
 
 // processClock returns the start time that a new process would get.
