@@ -21,7 +21,7 @@ func threeMembers(t testing.TB, current bool) []*testserver.Etcd {
 	t.Helper()
 	members := testserver.StartEtcd(t, testserver.EtcdOptions{Members: 3, Current: current})
 	var i int
-	polltest.Until(t, "a member leads", func() bool { // a pause of a second starts a new election
+	polltest.Until(t, "a member leads", func() bool { // poll, because a pause of a second causes a new election
 		i = slices.IndexFunc(members, func(m *testserver.Etcd) bool { return isLeader(t, m) })
 		return i >= 0
 	})
@@ -37,12 +37,13 @@ func isLeader(t testing.TB, m *testserver.Etcd) bool {
 	return err == nil && st.Leader == st.Header.MemberId
 }
 
-// mustAcquire waits, because an election or a stall can take longer than one attempt does.
+// mustAcquire uses Acquire, not TryAcquire, because an election or a stall can take longer than one
+// attempt.
 func mustAcquire(t testing.TB, lock *pawl.Lock) *pawl.Lease {
 	t.Helper()
 	lease, ok := <-acquireLater(t, lock)
 	if !ok {
-		t.FailNow() // acquireLater has said why
+		t.FailNow() // acquireLater has reported the error
 	}
 	return lease
 }
@@ -55,16 +56,16 @@ func addrs(members []*testserver.Etcd) []string {
 	return list
 }
 
-// One member of three is killed or freezes, the leader or another. The holder keeps the
-// lock beyond its TTL, and nobody else gets in. The next token is greater. When the
-// member is back, nothing changes. But a leader that was frozen takes the leases that it
-// knew for expired, and ends them.
+// One of three members, the leader or a follower, is killed or frozen. The holder must keep the lock
+// for longer than its TTL, no other client may get it, and the next token must be higher. The member's
+// return must change nothing, although a thawed leader considers the etcd leases that it knew expired,
+// and revokes them.
 func TestAHeldLockSurvivesTheLossOfOneMember(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes 25 s")
 	}
 	t.Parallel()
-	const ttl = 18 * time.Second // two thirds of it outlast an election, and a stall of the machine
+	const ttl = 18 * time.Second // two thirds of it are longer than an election and a stall of the machine
 	for victim, who := range []string{"leader", "follower"} {
 		for _, how := range []string{"killed", "frozen", "frozen, old release"}[:3-victim] {
 			t.Run(who+" "+how, func(t *testing.T) {
@@ -100,7 +101,7 @@ func TestAHeldLockSurvivesTheLossOfOneMember(t *testing.T) {
 	}
 }
 
-// holdsFor checks that the lease goes on for d, and nobody else gets one.
+// holdsFor checks that lease stays valid for d, and that no other lease arrives on next.
 func holdsFor(t testing.TB, lease *pawl.Lease, next <-chan *pawl.Lease, d time.Duration) {
 	t.Helper()
 	select {
@@ -112,9 +113,9 @@ func holdsFor(t testing.TB, lease *pawl.Lease, next <-chan *pawl.Lease, d time.D
 	}
 }
 
-// If two of three members are frozen, nobody gets a lock, and nobody is told that the
-// lock is held. A holder learns of its loss before another client can get the lock. When
-// the members are back, the lock works again.
+// While two of three members are frozen, no client gets a lock, and none is told that the lock is
+// held. A holder learns of its loss before another client can get the lock. When the members are back,
+// the lock works again.
 func TestAMinorityGrantsNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes 10 s")
@@ -149,7 +150,6 @@ func TestAMinorityGrantsNothing(t *testing.T) {
 	}
 }
 
-// A holder is cut off. It learns of its loss before the store gives the lock to the next.
 func TestACutOffHolderIsToldBeforeTheNextIsGranted(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes 15 s")
@@ -182,11 +182,12 @@ func TestACutOffHolderIsToldBeforeTheNextIsGranted(t *testing.T) {
 	}
 }
 
-// A process that dies without a word renews nothing, so its units come back.
+// A process that dies without releasing stops renewing, so its semaphore units become free after the
+// TTL.
 func TestUnitsOfADeadProcessComeBack(t *testing.T) {
 	t.Parallel()
 	a := newArea(t, false)
-	b := onRequest(t, a.backend(a.addr)) // only its watch wakes it in time
+	b := onRequest(t, a.backend(a.addr)) // with this TTL, only its watch can wake it in time
 	c := claim(driver.NewIdentity("dead"))
 	c.TTL = 4 * time.Second
 	c.Weight, c.Capacity = 1, 2

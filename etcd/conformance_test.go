@@ -25,7 +25,7 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// releases runs a test on the etcd of Debian, an old one, and on the current one.
+// releases runs test on Debian's old etcd release, and on the current release.
 func releases(t *testing.T, test func(t *testing.T, current bool)) {
 	t.Parallel()
 	for name, current := range map[string]bool{"installed": false, "current": true} {
@@ -43,7 +43,7 @@ func testConformance(t *testing.T, o testserver.EtcdOptions) {
 			server := shared
 			crashes := strings.Contains(t.Name(), "/Durability/")
 			if crashes {
-				server = testserver.StartEtcd(t, o)[0] // alone: a crash is felt by all
+				server = testserver.StartEtcd(t, o)[0] // a dedicated server, because a crash would affect other tests
 			}
 			var clients []*clientv3.Client
 			store := storetest.Proxied(t, server.Addr, func(addr string) driver.Backend {
@@ -64,7 +64,7 @@ func testConformance(t *testing.T, o testserver.EtcdOptions) {
 	})
 }
 
-// connect returns a client of the members, which ends with the test.
+// connect returns an etcd client for the members at addrs, which is closed when the test ends.
 func connect(t testing.TB, addrs ...string) *clientv3.Client {
 	t.Helper()
 	config := clientv3.Config{Endpoints: addrs, DialTimeout: patience, Logger: zap.NewNop()}
@@ -79,7 +79,7 @@ func connect(t testing.TB, addrs ...string) *clientv3.Client {
 	return client
 }
 
-// await waits until the client gets answers.
+// await waits until the server responds to client.
 func await(t testing.TB, client *clientv3.Client) {
 	t.Helper()
 	polltest.UntilNil(t, "an answer of etcd", func() error {

@@ -11,7 +11,7 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Patient makes b wait for each answer, and send no copy, even if the server stalls.
+// Patient makes b wait for each response and never resend a request, even if the server stalls.
 func Patient(b driver.Backend) driver.Backend {
 	b.(*backend).hedgeDelay, b.(*backend).cleanupTimeout = never, time.Hour
 	return b

@@ -34,7 +34,7 @@ func TestNobodyOverlapsWhileMembersFail(t *testing.T) {
 	members := threeMembers(t, true)
 	store := connect(t, addrs(members)...)
 	var (
-		wires   [][]*testserver.Proxy // of each client
+		wires   [][]*testserver.Proxy // each client's proxies to the members
 		clients []*pawl.Client
 	)
 	for range 5 {

@@ -21,10 +21,10 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A peer is a process of "etcdctl lock NAME", which holds until it is interrupted.
+// A peer is an "etcdctl lock NAME" process, which holds the lock until it is interrupted.
 type peer struct {
 	cmd *exec.Cmd
-	key chan string // gets the key that it prints once it holds
+	key chan string // receives the etcd key that the process prints once it has the lock
 }
 
 func startPeer(t *testing.T, etcdctl, addr string, args ...string) *peer {
@@ -53,7 +53,7 @@ func startPeer(t *testing.T, etcdctl, addr string, args ...string) *peer {
 	return p
 }
 
-// holds waits until the process has printed the key that it holds with.
+// holds waits until the process has the lock, and returns its etcd key.
 func (p *peer) holds(t *testing.T) string {
 	t.Helper()
 	select {
@@ -72,8 +72,7 @@ func (p *peer) release(t *testing.T) {
 	}
 }
 
-// "etcdctl lock x" and our locks on x stand in one line, and exclude each other
-// in both directions.
+// "etcdctl lock x" and pawl's locks on x share one queue.
 func TestEtcdctlAndPawlExcludeEachOther(t *testing.T) {
 	releases(t, func(t *testing.T, current bool) {
 		etcdctl := testserver.EtcdProgram(t, "etcdctl", current)
@@ -113,14 +112,14 @@ func TestEtcdctlAndPawlExcludeEachOther(t *testing.T) {
 		select {
 		case key := <-next.key:
 			t.Fatalf("etcdctl holds %s while we do", key)
-		case <-time.After(300 * time.Millisecond): // long enough for one that does not wait
+		case <-time.After(300 * time.Millisecond): // long enough for etcdctl to get the lock, if it did not wait
 		}
 		if err := storetest.Release(ctx, lease); err != nil {
 			t.Fatal(err)
 		}
 		next.holds(t)
 
-		// By force: etcdctl is not told, but the key is free.
+		// A forced release frees the key, although etcdctl is not notified.
 		st, err := client.Inspect(ctx, x)
 		if err != nil || len(st.Holders) != 1 {
 			t.Fatalf("got %+v, %v, want one holder", st.Holders, err)
@@ -141,14 +140,14 @@ func TestEtcdctlAndPawlExcludeEachOther(t *testing.T) {
 	})
 }
 
-// Readers of ours keep etcdctl out, and it waits for the last.
+// etcdctl must wait until the last of pawl's readers has released.
 func TestEtcdctlWaitsForReaders(t *testing.T) {
 	releases(t, func(t *testing.T, current bool) {
 		etcdctl := testserver.EtcdProgram(t, "etcdctl", current)
 		server, x := testserver.SharedEtcd(t, current), testserver.Unique()
 		client := newClient(t, etcd.New(connect(t, server.Addr), nil), time.Minute)
 		first, second := mustAcquire(t, client.ReadLock(x+"/1")), mustAcquire(t, client.ReadLock(x+"/1"))
-		theirs := startPeer(t, etcdctl, server.Addr, x+"%2F1") // how the protocol writes the name
+		theirs := startPeer(t, etcdctl, server.Addr, x+"%2F1") // the lock's name as pawl escapes it in etcd
 		polltest.Until(t, "etcdctl in the queue", func() bool {
 			st, err := client.Inspect(t.Context(), x+"/1")
 			return err == nil && st.Waiting == 1
@@ -167,7 +166,7 @@ func TestEtcdctlWaitsForReaders(t *testing.T) {
 	})
 }
 
-// Both take turns at a folder that only one at a time can have.
+// Each holder creates and removes the same directory, so mkdir fails if two holders overlap.
 func TestEtcdctlAndPawlContend(t *testing.T) {
 	releases(t, func(t *testing.T, current bool) {
 		etcdctl := testserver.EtcdProgram(t, "etcdctl", current)

@@ -21,7 +21,8 @@ func TestRecipes(t *testing.T) {
 	})
 }
 
-// It is not parallel: on a slow machine its crowd would starve the other tests of this process.
+// This test is not parallel, because on a slow machine its many contending clients would starve the
+// other tests in this process.
 func TestSharedCases(t *testing.T) {
 	testserver.Needs(t, testserver.Processor)
 	a := newArea(t, false)

@@ -12,8 +12,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// busyAfterWrite lets first stand in for the next write. After that the server is too busy for all
-// but reads, and with noReads for those too.
+// busyAfterWrite passes the next write to the function first, instead of sending it. After that, the
+// server rejects all requests except reads with "too many requests". With noReads it rejects reads
+// too.
 func (r *rig) busyAfterWrite(noReads bool, first func(send func() error) error) {
 	var began atomic.Bool
 	r.intercept(func(_ context.Context, req, _ any, send func() error) error {
@@ -66,7 +67,7 @@ func TestACallThatHasChangedTheLineIsNotRefused(t *testing.T) {
 		"a waiter whose copy is refused": func(r, o *rig) {
 			o.take(o.claim("k"))
 			c := r.claim("k")
-			c.Floor = 1 // so it reads the line first
+			c.Floor = 1 // so that the Acquire reads the queue first
 			r.busyAfterWrite(false, refuseCopy)
 			_, err := r.Acquire(r.t.Context(), c)
 			r.wantNoRefusal(err)
@@ -112,7 +113,8 @@ func TestACallThatABusyServerRefusesSaysSo(t *testing.T) {
 	})
 }
 
-// If the key can't be read after a refusal, the outcome is unknown. A withdrawal settles it.
+// If the key can't be read after a rejected write, the outcome is unknown. A withdrawal then cleans
+// up.
 func TestAnUnconfirmedRejectionIsAnUnknownOutcome(t *testing.T) {
 	r := newRig(t)
 	c := r.try("k")

@@ -13,8 +13,8 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// Three operators force the same holder in the same microsecond with the same words:
-// one has done it, the others are told that it has gone.
+// Three operators force the same holder out, with identical notices and timestamps. One must succeed,
+// and the others must get ErrLost.
 func TestOnlyOneOfSeveralIdenticalForcedReleasesSucceeds(t *testing.T) {
 	r := newRig(t)
 	c := r.take(r.claim("k"))
@@ -38,8 +38,8 @@ func TestOnlyOneOfSeveralIdenticalForcedReleasesSucceeds(t *testing.T) {
 	}
 }
 
-// The holder is ended, and the answer that would say so is lost: whoever forced it is
-// not told that somebody else did.
+// A forced release takes effect, but its response is lost. The caller must get success, not ErrLost as
+// if someone else had done it.
 func TestForcingWithoutAnAnswerIsNoLoss(t *testing.T) {
 	r := newRig(t)
 	c := r.take(r.claim("k"))

@@ -27,7 +27,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Under each setting of the servers pawl is right, or it grants nothing and names the setting.
+// With each server setting, pawl either works correctly, or grants nothing and names the setting in
+// its error.
 func TestSettings(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct{ name, flags, refusal string }{
@@ -130,7 +131,7 @@ func TestABadCertificateIsFinal(t *testing.T) {
 	})
 }
 
-// dialReset returns a connection whose writes fail after the two of a TLS 1.3 handshake.
+// dialReset returns a connection on which only the two writes of a TLS 1.3 handshake succeed.
 func dialReset(ctx context.Context, network, addr string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, network, addr)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// Each answer takes longer than the backend waits before it asks another member.
+// Each response takes longer than the backend waits before it resends the request to another member.
 func TestAResponseSlowerThanTheHedgeDelayIsAccepted(t *testing.T) {
 	b := newRig(t)
 	b.intercept(func(ctx context.Context, _, _ any, send func() error) error {
@@ -43,7 +43,8 @@ func TestAResponseSlowerThanTheHedgeDelayIsAccepted(t *testing.T) {
 	}
 }
 
-// Another process renews after the early lease was made, and before the claim is read.
+// Another process renews after this renewal has created its new etcd lease, but before it reads the
+// claim.
 func TestARenewalNeverMovesToAnOlderLease(t *testing.T) {
 	r := newRig(t)
 	c := r.take(r.claim("k"))
@@ -59,7 +60,8 @@ func TestARenewalNeverMovesToAnOlderLease(t *testing.T) {
 	}
 }
 
-// These releases can't be installed here, so a real server answers with their numbers.
+// These etcd releases can't be installed here, so the test rewrites the version that a real server
+// reports.
 func TestAnUnsafeReleaseIsRefused(t *testing.T) {
 	r := newRig(t)
 	for version, want := range map[string]error{

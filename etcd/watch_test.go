@@ -19,12 +19,12 @@ func (r *rig) queue(n int) []driver.Claim {
 	return line
 }
 
-// The claim ahead goes after the line was read and before the watch has begun: the
-// watch tells of it all the same.
+// The claim ahead is released after the queue was read, and before the watch starts. The watch must
+// still report it.
 func TestAWatchBeginsWhereTheReadEnded(t *testing.T) {
 	r := newRig(t)
 	line := r.queue(2)
-	for i, waits := range line[1:] { // behind a holder, and behind one that waits
+	for i, waits := range line[1:] { // first behind a holder, then behind a waiter
 		l, err := r.read(t.Context(), "k", waits.ID)
 		if err != nil || len(l.entries) != 3-i {
 			t.Fatalf("got %+v, %v, want %d claims", l, err, 3-i)
@@ -38,7 +38,7 @@ func TestAWatchBeginsWhereTheReadEnded(t *testing.T) {
 	}
 }
 
-// A release wakes the next in the queue. Arrivals, renewals and grants wake nobody.
+// A release wakes only the next waiter. New waiters, renewals and grants wake none.
 func TestAReleaseWakesTheNextAlone(t *testing.T) {
 	r := newRig(t)
 	line := r.queue(5)
@@ -78,9 +78,8 @@ func TestAReleaseWakesTheNextAlone(t *testing.T) {
 	}
 }
 
-// An Acquire has read the line and is slow to go on. Meanwhile another of the same
-// claim is granted, and ended by force or released: the slow one is not granted
-// after that.
+// An Acquire pauses after it has read the queue. Meanwhile a duplicate for the same claim is granted,
+// and then released or forced out. The paused Acquire must not be granted after that.
 func TestASlowDuplicateIsNotGrantedAfterTheEnd(t *testing.T) {
 	slow := func(r *rig, meanwhile func(driver.Claim)) {
 		c := r.try("k")
@@ -102,14 +101,14 @@ func TestASlowDuplicateIsNotGrantedAfterTheEnd(t *testing.T) {
 	})
 }
 
-// A reader tries to join other readers. One of them renews each time the new reader has
-// read the queue. So the new reader reads it again, but does not lose its turn.
+// A reader tries to join another reader, which renews each time the new reader has read the queue. The
+// new reader has to read the queue again, but must still be granted.
 func TestRenewalsKeepNobodyOut(t *testing.T) {
 	r := newRig(t)
 	o := r.other()
 	first := o.take(reader(o.try("k")))
 	r.intercept(func(ctx context.Context, req, _ any, send func() error) error {
-		if _, ok := req.(*pb.LeaseGrantRequest); ok { // between the look and the claim
+		if _, ok := req.(*pb.LeaseGrantRequest); ok { // between the read of the queue and the write of the claim
 			first = o.renewed(first)
 		}
 		return send()

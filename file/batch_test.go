@@ -36,8 +36,8 @@ func openPaused(t *testing.T, m *machine, dir string) pausedWriter {
 	return pausedWriter{b, during}
 }
 
-// overlap runs first, which is a request for the key k. In its pause it runs meanwhile, and then
-// sends the request late. It returns the error of late.
+// overlap runs first, which must be a request for the key "k". While that request is paused, overlap
+// calls meanwhile, and then starts the request late. It returns the error of late.
 func (w pausedWriter) overlap(t *testing.T, first, meanwhile func(), late func() error) (err error) {
 	t.Helper()
 	var sent sync.WaitGroup
@@ -54,7 +54,8 @@ func (w pausedWriter) overlap(t *testing.T, first, meanwhile func(), late func()
 	return err
 }
 
-// A holder counts its TTL from the moment when it sends its request.
+// A holder counts its TTL from when it sent its request, so the store must not count from the paused
+// writer's earlier clock reading.
 func TestARequestBehindAPausedWriterGetsItsWholeTime(t *testing.T) {
 	for _, request := range []string{"Acquire", "Renew", "Release with Keep"} {
 		t.Run(request, func(t *testing.T) {

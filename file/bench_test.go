@@ -20,8 +20,8 @@ func BenchmarkFirstAcquireOfAKey(b *testing.B) {
 	}
 }
 
-// BenchmarkHandover measures from the start of a Release to the return of
-// the Wait of who is next in the queue.
+// BenchmarkHandover measures the time from the start of a Release until the next waiter's Wait
+// returns.
 func BenchmarkHandover(b *testing.B) {
 	for _, unwatched := range []bool{false, true} {
 		b.Run(map[bool]string{false: "watched", true: "unwatched"}[unwatched], func(b *testing.B) {
@@ -49,7 +49,7 @@ func handover(b *testing.B, unwatched bool) {
 		waiter.Acquire(b.Context(), w)
 		done := make(chan error)
 		go func() { done <- waiter.Wait(b.Context(), w, nil) }()
-		time.Sleep(200 * time.Millisecond) // until it sleeps
+		time.Sleep(200 * time.Millisecond) // until the waiter is blocked in Wait
 		b.StartTimer()
 		if err := holder.Release(b.Context(), c); err != nil {
 			b.Fatal(err)

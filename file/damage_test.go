@@ -32,7 +32,7 @@ func TestDamagedRecordNeverGrantsAgain(t *testing.T) {
 	m := newMachine("boot")
 	path, image, held := heldRecord(t, m, dir)
 	b := m.open(t, dir)
-	end := bytes.LastIndexByte(bytes.TrimRight(image, "\n"), '}') + 2 // beyond it is only filling
+	end := bytes.LastIndexByte(bytes.TrimRight(image, "\n"), '}') + 2 // the rest of the file is padding
 	refused := 0
 	try := func(what string, at int, damaged []byte) {
 		t.Helper()
@@ -42,7 +42,7 @@ func TestDamagedRecordNeverGrantsAgain(t *testing.T) {
 		_, err := b.Acquire(t.Context(), mutex("k", "b"))
 		var damage *file.DamageError
 		switch {
-		case errors.Is(err, driver.ErrHeld): // an old body, which does not count, was hit
+		case errors.Is(err, driver.ErrHeld): // the damage hit an old body, which is no longer used
 		case errors.As(err, &damage) && damage.Path == path && errors.Is(err, driver.ErrRefused) && driver.Final(err):
 			refused++
 		default:
@@ -109,8 +109,8 @@ func TestDamageStopsEveryOperationAndSaysWhatToDo(t *testing.T) {
 	}
 }
 
-// The header counts the tokens, so that a body which the power took with it is
-// not missed once its claims have ended with the boot.
+// The last token is in the header. If a power cut loses the body, tokens must still increase, and the
+// body's claims have expired with the reboot anyway.
 func TestBodyLostWithThePowerCostsNoToken(t *testing.T) {
 	dir := t.TempDir()
 	path, image, held := heldRecord(t, newMachine("first"), dir)
@@ -139,7 +139,7 @@ func TestRecordOfAnotherKeyIsRefused(t *testing.T) {
 	}
 }
 
-// A link may lead to a file that only the caller may write to.
+// A symbolic link could point to a file that the caller may write, but the link's creator may not.
 func TestNoLinkIsFollowed(t *testing.T) {
 	m := newMachine("boot")
 	elsewhere, _, _ := heldRecord(t, m, t.TempDir())
@@ -185,8 +185,8 @@ func TestADamagedRecordHidesNoOther(t *testing.T) {
 	}
 }
 
-// A process that is killed while it writes has written some of the new body
-// beside the old one, and maybe the header after it.
+// A writer that is killed has written part of the new body next to the old one, or the whole body and
+// possibly the header.
 func TestKilledWriterLeavesTheRecordBeforeOrAfter(t *testing.T) {
 	dir := t.TempDir()
 	m := newMachine("boot")

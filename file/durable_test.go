@@ -16,7 +16,7 @@ import (
 func TestTokensAreOnDiskBeforeTheyAreReturnedAndNothingElseCostsAFlush(t *testing.T) {
 	dir := t.TempDir()
 	b := newMachine("boot").open(t, dir)
-	var flushed []string // the record at each flush
+	var flushed []string // the record's content at each flush
 	file.OnFlush(b, func(f *os.File) error {
 		text, err := os.ReadFile(f.Name())
 		flushed = append(flushed, string(text))

@@ -25,8 +25,8 @@ func TestEveryFaultAtEveryRequest(t *testing.T) {
 	})
 }
 
-// Each restart of a backend is a power cut. The time is virtual, so the suite also checks what is
-// left of each TTL.
+// Each restart of a backend is simulated as a power cut. The test runs in virtual time, so faulttest
+// also checks the remaining TTLs.
 func TestEveryFaultAtEveryRequestWithPowerCuts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it has hundreds of plays")
@@ -43,17 +43,17 @@ func TestEveryFaultAtEveryRequestWithPowerCuts(t *testing.T) {
 	})
 }
 
-// A playMachine has the directory of one play.
+// A playMachine simulates the machine and the lock directory of one faulttest scenario.
 type playMachine struct {
 	t         *testing.T
 	dir       string
 	boots     int
 	booted    time.Time
 	processes []*playProcess
-	flushed   sync.Map // what the disk has, by path
+	flushed   sync.Map // each file's content at its last flush, by path
 }
 
-// A playProcess gets a new backend with each boot.
+// A playProcess is a process on a playMachine. It gets a new backend after each reboot.
 type playProcess struct{ driver.Backend }
 
 func (m *playMachine) open() driver.Backend {
@@ -63,7 +63,7 @@ func (m *playMachine) open() driver.Backend {
 		m.t.Fatal(err)
 	}
 	m.t.Cleanup(func() { b.Close() })
-	file.Unwatch(b) // a goroutine that waits for the kernel would stop virtual time
+	file.Unwatch(b) // a goroutine that blocks in the kernel would stop virtual time
 	file.OnFlush(b, func(f *os.File) error {
 		text, err := os.ReadFile(f.Name())
 		m.flushed.Store(f.Name(), text)
@@ -72,14 +72,14 @@ func (m *playMachine) open() driver.Backend {
 	return b
 }
 
-// cutPower takes from each file what was written since its last flush, and starts all processes again.
+// cutPower reverts each file to its last flush, and restarts all processes.
 func (m *playMachine) cutPower() {
 	for _, p := range m.processes {
 		p.Close()
 	}
 	for path, text := range m.flushed.Range {
 		if _, err := os.Stat(path.(string)); err != nil {
-			continue // a new record has got its name since
+			continue // the temporary file of a new record, which no longer has this name
 		}
 		if err := os.WriteFile(path.(string), text.([]byte), 0o600); err != nil {
 			m.t.Fatal(err)

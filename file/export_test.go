@@ -8,12 +8,12 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// NewAt is New on a machine whose boot and clocks are given.
+// NewAt is like New, but with the given boot ID and clocks.
 func NewAt(dir, boot string, since func() time.Duration, wall func() time.Time) (driver.Backend, error) {
 	return open(dir, clock{boot: boot, wall: wall, since: func() (time.Duration, error) { return since(), nil }})
 }
 
-// Remove removes the record of key as a sweep does, its idle time aside.
+// Remove removes the record of key as a sweep does, but regardless of how long it has been idle.
 func Remove(b driver.Backend, key string) bool {
 	f := b.(*backend)
 	r, _ := f.unused(filepath.Join(f.dir, recordName(key)), key)
@@ -24,19 +24,20 @@ func Remove(b driver.Backend, key string) bool {
 	return os.Remove(r.path) == nil
 }
 
-// OnFlush makes b call f to bring a file's data to disk.
+// OnFlush makes b call f to flush a file to disk.
 func OnFlush(b driver.Backend, f func(*os.File) error) { b.(*backend).flush = f }
 
-// Unwatch lets waiters on b look at intervals, without news of changes.
+// Unwatch makes the waiters of b poll, without file change notifications.
 func Unwatch(b driver.Backend) { b.(*backend).watch = unwatched }
 
-// The tests of the files themselves need these.
+// These are exported for the tests that access the files directly.
 var (
 	RecordName = recordName
 	KeyOf      = keyOf
 )
 
-// Names of files beside the records, and when they are looked through.
+// These are the names of the other files in a lock directory, and the idle time after which a sweep
+// removes a file.
 const (
 	FloorName   = floorName
 	NewPrefix   = newPrefix
@@ -44,7 +45,7 @@ const (
 	Idle        = idle
 )
 
-// UnknownBoot is the boot of a system that has no name for it.
+// UnknownBoot is the boot ID on a system that provides none.
 const UnknownBoot = unknownBoot
 
 // Pending returns how many requests of b wait for their turn at key.

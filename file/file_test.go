@@ -12,7 +12,7 @@ import (
 	"github.com/pawlock/pawl/file"
 )
 
-// A machine is one whose clocks the test sets.
+// A machine simulates a machine whose boot ID and clocks the test controls.
 type machine struct {
 	boot  string
 	since atomic.Int64
@@ -55,7 +55,7 @@ func open(t testing.TB, dir string) driver.Backend {
 	return b
 }
 
-// mutex returns a claim for all of key.
+// mutex returns an exclusive claim on key.
 func mutex(key, id string) driver.Claim {
 	return driver.Claim{Key: key, ID: id, Weight: 1, Capacity: 1, TTL: 10 * time.Second}
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/storetest"
 )
 
-// Where a test binary is to play one of several processes, these tell it the
-// part, the directory and its name.
+// These environment variables make the test binary act as a child process. They give it its role, the
+// directory and its name.
 const (
 	partEnv = "PAWL_FILE_TEST_PART"
 	dirEnv  = "PAWL_FILE_TEST_DIR"
@@ -58,7 +58,7 @@ func TestMain(m *testing.M) {
 	os.Exit(0)
 }
 
-// queueAsUser makes one attempt on the key name, and stays in the queue if it is held.
+// queueAsUser tries once to acquire the key name, and stays in the queue if the key is held.
 func queueAsUser(b driver.Backend, _, name string) error {
 	c := mutex(name, driver.NewIdentity("user").Next())
 	c.TTL, c.Queue = time.Hour, true
@@ -66,7 +66,7 @@ func queueAsUser(b driver.Backend, _, name string) error {
 	return err
 }
 
-// A process is a test binary that plays a part.
+// A process is a child process that runs the test binary in a role.
 type process struct {
 	*exec.Cmd
 	name   string
@@ -87,13 +87,13 @@ func start(t *testing.T, dir, part, name string) *process {
 	return p
 }
 
-// kill kills p as kill -9 does, and waits for its end.
+// kill kills p as kill -9 does, and waits for it to exit.
 func (p *process) kill() {
 	p.Process.Kill()
 	<-p.ended
 }
 
-// wait fails the test unless p ends well.
+// wait fails the test unless p exits successfully within a minute.
 func (p *process) wait(t *testing.T) {
 	t.Helper()
 	select {
@@ -107,12 +107,12 @@ func (p *process) wait(t *testing.T) {
 	}
 }
 
-// A process acquires for long, so no pause ends its claim. When the test has killed the process,
-// it shortens the claim.
+// A child process acquires with workerTTL, so that no pause can expire its claim. After killing a
+// process, the test shortens the claim to killedTTL.
 const workerTTL, killedTTL = time.Hour, 50 * time.Millisecond
 
-// work takes turns until the file "stop" is there. Each turn is seen by
-// others: a file that only one can create, and a token in a log.
+// work repeatedly acquires and releases the lock until the file "stop" exists. While it holds the
+// lock, it creates a file that only one process can have, and appends its token to a log.
 func work(b driver.Backend, dir, name string) error {
 	ids := driver.NewIdentity(name)
 	for !exists(filepath.Join(dir, "stop")) {
@@ -131,7 +131,7 @@ func work(b driver.Backend, dir, name string) error {
 	return nil
 }
 
-// acquireInTurn waits in the queue for c.
+// acquireInTurn waits in the queue until c is granted, and sets its Grant.
 func acquireInTurn(b driver.Backend, c *driver.Claim) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
@@ -148,7 +148,7 @@ func acquireInTurn(b driver.Backend, c *driver.Claim) error {
 	}
 }
 
-// turn enters and leaves with the grant of token.
+// turn is the critical section of the holder of token. It fails if another live process is inside.
 func turn(dir, name string, token uint64) error {
 	inside := filepath.Join(dir, "inside")
 	me := name + "-" + strconv.FormatUint(token, 10)
@@ -206,7 +206,7 @@ func TestProcessesExcludeEachOtherAlsoWhenKilled(t *testing.T) {
 	for range 12 {
 		before := turns()
 		polltest.Until(t, "turns after a kill", func() bool { return turns() >= before+20 })
-		time.Sleep(rand.N(3 * time.Millisecond)) // anywhere in a turn
+		time.Sleep(rand.N(3 * time.Millisecond)) // so that the kill can hit any point of a turn
 		i := rand.N(len(workers))
 		p := workers[i]
 		select {
@@ -249,7 +249,7 @@ func checkLog(t *testing.T, path string) {
 	}
 }
 
-// hold takes the lock and never lets it go.
+// hold acquires the lock, and never releases it.
 func hold(b driver.Backend, dir, name string) error {
 	c := mutex("k", driver.NewIdentity(name).Next())
 	c.TTL = workerTTL
@@ -302,7 +302,7 @@ func stayInLine(b driver.Backend, dir, name string) error {
 	if err := mark(dir, "in-line-"+name); err != nil {
 		return err
 	}
-	for ; ; time.Sleep(10 * time.Millisecond) { // the backend stays in use
+	for ; ; time.Sleep(10 * time.Millisecond) { // keeps the backend in use
 		if _, err := b.Inspect(context.Background(), c.Key, 1); err != nil {
 			return err
 		}
@@ -344,7 +344,7 @@ func TestKilledWaitersDelayNobody(t *testing.T) {
 	acquire(t, b, last)
 }
 
-// tryOnce waits for the file "go" and makes one attempt on a new key.
+// tryOnce waits until the file "go" exists, and then tries once to acquire a new key.
 func tryOnce(b driver.Backend, dir, name string) error {
 	mark(dir, "ready-"+name)
 	for !exists(filepath.Join(dir, "go")) {

@@ -21,8 +21,8 @@ func TestRebootEndsClaimsAndTokensGoOn(t *testing.T) {
 	wantErr(t, "a second claim", err, driver.ErrHeld)
 
 	after := newMachine("second")
-	after.since.Store(int64(time.Second)) // its clock begins anew
-	after.stepWall(-1000 * time.Hour)     // and the battery was empty
+	after.since.Store(int64(time.Second)) // the time since boot starts again
+	after.stepWall(-1000 * time.Hour)     // the hardware clock's battery was empty
 	b = after.open(t, dir)
 	st, err := b.Inspect(t.Context(), "k", driver.Unlimited)
 	if err != nil || len(st.Holders) != 0 || st.Last != c.Grant.Token {

@@ -91,7 +91,7 @@ func TestNewerFormatIsNamed(t *testing.T) {
 	}
 }
 
-// FuzzHeader holds that a header is taken only as it would be written.
+// FuzzHeader checks that a header is accepted only in the exact form in which it would be written.
 func FuzzHeader(f *testing.F) {
 	h, _ := sampleRecord(f)
 	f.Add(h.encode())
@@ -106,7 +106,8 @@ func FuzzHeader(f *testing.F) {
 	})
 }
 
-// FuzzHeaderRoundTrip holds that any header is read back as it was written.
+// FuzzHeaderRoundTrip checks that a valid header is read back as it was written, and that any other is
+// rejected.
 func FuzzHeaderRoundTrip(f *testing.F) {
 	f.Add(uint64(1), int64(512), int64(0), uint64(9), int64(5), true)
 	f.Fuzz(func(t *testing.T, seq uint64, at, size int64, last uint64, clock int64, rooted bool) {
@@ -118,8 +119,8 @@ func FuzzHeaderRoundTrip(f *testing.F) {
 	})
 }
 
-// FuzzBody holds that no body, its checksum right, makes the parser panic, and
-// that what it takes for a line survives being written and read again.
+// FuzzBody checks that no body with a correct checksum makes the parser panic, and that an accepted
+// body survives being written and read again.
 func FuzzBody(f *testing.F) {
 	_, text := sampleRecord(f)
 	f.Add(text)
@@ -153,8 +154,7 @@ func TestBodyIsNeverWrittenOverTheOneInUse(t *testing.T) {
 	}
 }
 
-// FuzzName holds that a name leads back to its key, and that no other name
-// leads to the same one.
+// FuzzName checks that a file name decodes to its key, and that no other name decodes to the same key.
 func FuzzName(f *testing.F) {
 	for _, key := range []string{"k", "K", "a/b", "..", "con", "%2f", "a\x00b", "é", "e\u0301", "lock-a", " ", "a."} {
 		f.Add(key)

@@ -47,7 +47,7 @@ func TestUnusedRecordsAreRemovedAndTheirTokensRemembered(t *testing.T) {
 	}
 
 	m.stepWall(-time.Hour)
-	for range 2 { // the first may find that the last search came to the end of the directory
+	for range 2 { // the first sweep may only find that the previous one reached the end of the directory
 		makeOld(t, path(file.FloorName))
 		os.Remove(path(file.RecordName("another")))
 		acquire(t, b, mutex("another", "a"))
@@ -76,7 +76,7 @@ func needsSweeps(t *testing.T) {
 	}
 }
 
-// makeOld has the file at path last changed more than a day ago.
+// makeOld sets the modification time of the file at path to more than a day ago.
 func makeOld(t *testing.T, path string) {
 	t.Helper()
 	old := time.Now().Add(-file.Idle - time.Minute)
@@ -125,8 +125,8 @@ func TestManyUnusedRecordsDelayNoCaller(t *testing.T) {
 	}
 }
 
-// Those who wait for the lock of a record that is removed meanwhile must not
-// write to what no longer has a name.
+// A record may be removed while a process waits for its file lock. That process must not write to the
+// unlinked file.
 func TestRemovalOfRecordsLosesNoGrant(t *testing.T) {
 	needsSweeps(t)
 	dir := inMemory(t)
@@ -154,7 +154,7 @@ func TestRemovalOfRecordsLosesNoGrant(t *testing.T) {
 		workers.Go(func() {
 			b := open(t, dir)
 			ids := driver.NewIdentity("worker")
-			// On a busy machine the remover may get its first turn late.
+			// On a busy machine the remover may start late, so continue until it has removed a record.
 			for i := 0; i < 300 || removed.Load() == 0 && time.Now().Before(end); i++ {
 				c := mutex("k", ids.Next())
 				g, err := b.Acquire(t.Context(), c)
@@ -187,11 +187,11 @@ func TestRemovalOfRecordsLosesNoGrant(t *testing.T) {
 	}
 }
 
-// Each round is a day, in which a client makes new keys without a pause.
+// Each round simulates a day in which a client keeps creating new keys.
 func TestSweepsKeepPaceWithNewKeys(t *testing.T) {
 	needsSweeps(t)
 	const keys = 500
-	for _, format := range []string{"order-%d", "%0135d"} { // a sweep sees fewest of the longest names
+	for _, format := range []string{"order-%d", "%0135d"} { // with the longest names, a sweep reads the fewest entries
 		dir := inMemory(t)
 		b := open(t, dir)
 		for round := range 4 {

@@ -13,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/internal/flock"
 )
 
-// behind returns a backend on dir and a claim that waits for holder.
+// behind returns a backend on dir, a holder, and a claim that waits behind it.
 func behind(t *testing.T, dir string) (b driver.Backend, holder, waiting driver.Claim) {
 	t.Helper()
 	b = open(t, dir)
@@ -25,7 +25,7 @@ func behind(t *testing.T, dir string) (b driver.Backend, holder, waiting driver.
 	return b, holder, waiting
 }
 
-// waitFor waits for c, and returns what Wait does.
+// waitFor calls Wait for c in the background, and returns a channel with its result.
 func waitFor(t *testing.T, b driver.Backend, c driver.Claim) <-chan error {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)

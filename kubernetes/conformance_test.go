@@ -38,7 +38,7 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// A stalled transport carries requests out late, even if their sender has given up.
+// A stalled transport executes requests late, even if their caller has given up.
 type stalled struct {
 	to http.RoundTripper
 	backendtest.Delay

@@ -13,8 +13,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// No replica answers a get, because it names no resourceVersion. The requests of a sweep come at
-// no fixed point of a play, so sweep_test.go has their faults.
+// The test injects no stale reads, because a get without a resourceVersion is never served from a
+// cache. A sweep's requests come at no fixed point of a scenario, so sweep_test.go tests their faults.
 func TestEveryFaultAtEveryRequest(t *testing.T) {
 	testserver.Needs(t, testserver.NoRaceDetector)
 	faulttest.RunVirtual(t, func(*testing.T) faulttest.Connect {
@@ -42,7 +42,7 @@ func TestEveryFaultAtEveryRequest(t *testing.T) {
 	})
 }
 
-// repeatable returns a function that sends a copy of r, even after its sender has given up.
+// repeatable returns a function that sends a copy of r, even after the caller of r has given up.
 func repeatable(to http.RoundTripper, r *http.Request) func() (*http.Response, error) {
 	var body []byte
 	if r.GetBody != nil {
@@ -56,7 +56,8 @@ func repeatable(to http.RoundTripper, r *http.Request) func() (*http.Response, e
 	}
 }
 
-// events are those of a watch, with the faults of a play.
+// events is the body of a watch response, with the faults of a faulttest scenario applied to its
+// events.
 type events struct {
 	io.Closer
 	lines   *bufio.Reader

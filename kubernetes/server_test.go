@@ -20,16 +20,16 @@ import (
 	"github.com/pawlock/pawl/kubernetes"
 )
 
-// A server behaves like the API server for the Leases of one namespace, in virtual time. The tests
-// of package kubeconfig use the real one.
+// A server simulates the API server for the Leases of one namespace, in virtual time. The tests in
+// package kubeconfig use the real one.
 type server struct {
 	mu       sync.Mutex
 	leases   map[string]object
 	revision int
-	watches  map[chan []byte]string // the name that each follows
-	requests []string               // their verbs
+	watches  map[chan []byte]string // the name of the Lease that each watch follows
+	requests []string               // the verbs of the requests so far
 	denied   []string               // verbs
-	ahead    time.Duration          // of its clock
+	ahead    time.Duration          // the offset of its clock
 }
 
 type object = map[string]any
@@ -266,7 +266,7 @@ func (s *server) answer(code int, o object) (*http.Response, error) {
 	return &http.Response{StatusCode: code, Header: http.Header{"Date": {s.now().Format(http.TimeFormat)}}, Body: io.NopCloser(bytes.NewReader(body))}, err
 }
 
-// do sends a request as another program, and returns the status.
+// do sends a request as another program would, and returns the status code.
 func (s *server) do(method, name string, o object) int {
 	body, _ := json.Marshal(o)
 	r, _ := http.NewRequest(method, strings.TrimSuffix(leases+"/"+name, "/"), bytes.NewReader(body))

@@ -29,7 +29,7 @@ func take(t *testing.T, b driver.Backend, c driver.Claim) driver.Claim {
 	return c
 }
 
-// wait waits as the core does, and returns the grant.
+// wait acquires c, waiting as pawl.Client does, and returns the grant.
 func wait(ctx context.Context, b driver.Backend, c driver.Claim) (driver.Grant, error) {
 	for {
 		g, err := b.Acquire(ctx, c)
@@ -146,17 +146,17 @@ func TestSeparateStoresShareNoLocks(t *testing.T) {
 	}
 	take(t, memory.New(new(memory.Store)), mutex("k", time.Minute))
 	take(t, memory.New(nil), mutex("k", time.Minute))
-	take(t, memory.New(nil), mutex("k", time.Minute)) // each nil is a store of its own
+	take(t, memory.New(nil), mutex("k", time.Minute)) // each nil creates a separate store
 }
 
-// Tokens go on rising where the store has forgotten a key for want of use.
+// Tokens must keep increasing after the store has dropped an idle key.
 func TestForgottenKeysKeepTheirOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := memory.New(nil)
 		c := take(t, b, mutex("old", time.Minute))
 		held := take(t, b, mutex("held", 1000*time.Hour))
 		b.Release(t.Context(), c)
-		for round := range 3 { // so many keys that the idle ones are dropped
+		for round := range 3 { // enough new keys for the store to drop the idle ones
 			time.Sleep(2 * time.Hour)
 			for i := range 3000 {
 				c := take(t, b, mutex(fmt.Sprint(round, ".", i), time.Minute))
@@ -175,8 +175,8 @@ func TestForgottenKeysKeepTheirOrder(t *testing.T) {
 	})
 }
 
-// Many goroutines, one key, a plain counter that only the lock protects: the
-// race detector sees what the lock lets through.
+// Many goroutines increment a plain counter that only the lock protects, so the race detector reports
+// any overlap.
 func TestTheLockPreventsDataRaces(t *testing.T) {
 	const workers, each = 8, 50
 	b := memory.New(nil)

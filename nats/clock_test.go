@@ -21,8 +21,8 @@ import (
 	"github.com/pawlock/pawl/nats"
 )
 
-// A clock is how far the clock of a server was set forward, as its clients see it. Nobody can
-// set the clock of one program in Go, so the times in its answers are changed on their way.
+// A clock simulates a server whose clock was set forward by ahead. The clock of a single Go program
+// can't be set, so it rewrites the timestamps in the server's responses.
 type clock struct{ ahead atomic.Int64 }
 
 // Dial implements nats.CustomDialer.
@@ -49,7 +49,7 @@ func (s *shifted) Close() error { return errors.Join(s.Conn.Close(), s.from.Clos
 
 var times = regexp.MustCompile(`"(ts|time)":"([^"]+)Z"`)
 
-// copy passes on each message of the server, with its times changed.
+// copy forwards the server's messages, with their timestamps rewritten.
 func (c *clock) copy(to io.Writer, from *bufio.Reader) error {
 	for {
 		line, err := from.ReadBytes('\n')
@@ -73,7 +73,8 @@ func (c *clock) copy(to io.Writer, from *bufio.Reader) error {
 	}
 }
 
-// change keeps the length of the text, because the message tells its size.
+// change shifts one timestamp. It keeps the text's length, because the message's header line states
+// its size.
 func (c *clock) change(text []byte) []byte {
 	parts := times.FindSubmatch(text)
 	seconds, fraction, _ := bytes.Cut(parts[2], []byte("."))
@@ -87,8 +88,8 @@ func (c *clock) change(text []byte) []byte {
 	return fmt.Appendf(nil, `"%s":"%s%sZ"`, parts[1], t.Add(time.Duration(c.ahead.Load())).Format("2006-01-02T15:04:05"), fraction)
 }
 
-// Somebody sets the clock of the server forward, after the client has read it. Then other
-// clients find that the next grant was written too late. So the client must not believe it.
+// The server's clock is set forward after the client has read it. Other clients then consider that
+// client's next grant to be written too late, so the client must not rely on it either.
 func TestAClockSetForwardMakesNoSecondHolder(t *testing.T) {
 	t.Parallel()
 	var server clock
@@ -118,7 +119,7 @@ func TestAClockSetForwardMakesNoSecondHolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	server.ahead.Store(int64(30 * time.Second))
-	if c, err = acquire(a); err != nil { // its first write is late, and the second counts
+	if c, err = acquire(a); err != nil { // its first write is too late, and the second is valid
 		t.Fatal(err)
 	}
 	_, err = acquire(b)

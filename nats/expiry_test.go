@@ -13,7 +13,8 @@ import (
 	"github.com/pawlock/pawl/record"
 )
 
-// The records have seconds in place of a day, and are written faster than a client could lock.
+// The records expire after two seconds instead of a day. The test writes them directly, which is
+// faster than locking.
 func TestTheServerRemovesTheRecordsOfManyKeys(t *testing.T) {
 	t.Parallel()
 	check := func(err error) {

@@ -50,8 +50,8 @@ func TestALeaseOutlivesADeadConnection(t *testing.T) {
 	must(t, lease.Release(t.Context())) // fails if the lease was lost
 }
 
-// Servers are killed and start again, and freeze. Connections are cut, and requests come
-// late. Still two clients never hold the lock at once, and tokens rise.
+// Servers are frozen, or killed and restarted. Connections are cut, and requests are delayed. Two
+// clients must still never hold the lock at once, and tokens must increase.
 func TestNobodyOverlapsWhileServersFail(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
@@ -65,7 +65,7 @@ func TestNobodyOverlapsWhileServersFail(t *testing.T) {
 			t.Parallel()
 			servers := testserver.StartNATS(t, test.n)
 			first := newClient(t, nats.New(dial(t, servers[0].Addr), &nats.Options{Replicas: test.n}), time.Minute)
-			if lease, err := first.Mutex("k").Acquire(t.Context()); err == nil { // waits for the first leader
+			if lease, err := first.Mutex("k").Acquire(t.Context()); err == nil { // waits until the first leader is elected
 				_ = lease.Release(t.Context())
 			}
 			var (

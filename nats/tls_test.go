@@ -32,7 +32,7 @@ func TestSettingsOfTLS(t *testing.T) {
 	storetest.Refused(t, open("tls://"+configured(t, "debug: false")), driver.ErrUnsupported, "enable TLS on the server")
 	storetest.Refused(t, open("nats://"+strict), fs.ErrPermission, "ca=FILE")
 	storetest.Refused(t, open("nats://"+strict+trust), fs.ErrPermission, "cert=FILE")
-	tlsFirst := "tls://" + server(`handshake_first: "3s"`) + trust // longer than a dial waits for the greeting
+	tlsFirst := "tls://" + server(`handshake_first: "3s"`) + trust // longer than a dial waits for the server's INFO
 	hangsUp, err := storeurl.Parse(tlsFirst, nats.Opener())
 	must(t, err)
 	var dials atomic.Int32

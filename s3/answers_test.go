@@ -16,7 +16,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
-// kind says what the program makes of err: 77 for denied, 78 for final, and 69 for the others.
+// kind classifies err. The CLI exits with 77 for "denied", with 78 for "final", and with 69 for
+// "refused" and "unknown".
 func kind(err error) string {
 	switch {
 	case err == nil, errors.Is(err, driver.ErrHeld), errors.Is(err, driver.ErrLost):
@@ -35,7 +36,7 @@ func TestErrorResponsesAreClassifiedAndExplained(t *testing.T) {
 	for _, test := range []struct {
 		method     string
 		status     int
-		code       string // of S3; empty for the page of a proxy
+		code       string // the S3 error code; empty for a proxy's error page
 		kind, word string
 	}{
 		{"GET", 403, "AccessDenied", "denied", "s3:GetObject"},
@@ -58,7 +59,7 @@ func TestErrorResponsesAreClassifiedAndExplained(t *testing.T) {
 		{"PUT", 307, "TemporaryRedirect", "refused", "TemporaryRedirect"},
 		{"GET", 404, "", "final", "endpoint"},
 		{"GET", 200, "", "final", "endpoint"},
-		{"PUT", 404, "", "refused", "404"}, // the server has answered a read, so a proxy has lost its route
+		{"PUT", 404, "", "refused", "404"}, // the server has just served a read, so this 404 comes from a proxy that has lost its route
 		{"PUT", 400, "RequestTimeout", "refused", "RequestTimeout"},
 		{"GET", 500, "InternalError", "refused", "InternalError"},
 		{"GET", 200, "InternalError", "refused", "InternalError"},
@@ -79,7 +80,7 @@ func TestErrorResponsesAreClassifiedAndExplained(t *testing.T) {
 					}
 					w.Header().Set("X-Amz-Bucket-Region", "eu-west-1")
 					w.Header().Set("Location", s3test.URL+"/probes/elsewhere")
-					server.Set("probes/elsewhere", "{}") // a redirect that is followed would get 200 and an ETag
+					server.Set("probes/elsewhere", "{}") // following the redirect would return 200 and an ETag
 					if test.method == "PUT" {
 						w.Header().Set("ETag", `"1"`)
 					}
@@ -97,7 +98,7 @@ func TestErrorResponsesAreClassifiedAndExplained(t *testing.T) {
 	}
 }
 
-// The server has written each time, and the client gets other answers first.
+// The server executes each write, but the client gets an error response for it.
 func TestAWriteThatSeemsToFailIsFound(t *testing.T) {
 	for status, code := range map[int]string{409: "ConditionalRequestConflict", 503: "SlowDown", 429: "TooManyRequests"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -203,7 +204,8 @@ func TestAHolderLearnsThatItsObjectWasDeleted(t *testing.T) {
 	})
 }
 
-// Whatever a server says to a read, a write or a list, it gives no grant by that alone, and no call hangs.
+// A server that gives the same response to every request must never cause a grant, or make a call
+// hang.
 func FuzzAnswers(f *testing.F) {
 	f.Add(200, `"a"`, `{"key":"k"}`)
 	f.Add(404, ``, `<Error><Code>NoSuchKey</Code></Error>`)

@@ -17,7 +17,8 @@ import (
 	"github.com/pawlock/pawl/s3"
 )
 
-// The tests of this package run in virtual time. Those on a real server are in awsconfig, which can sign.
+// The tests in this package run in virtual time. The tests on a real server are in package awsconfig,
+// which can sign requests.
 
 func open(t *testing.T, client *http.Client, prefix string) driver.Backend {
 	t.Helper()
@@ -66,11 +67,12 @@ func TestConformance(t *testing.T) {
 			}
 		},
 		Wrap: synctest.Test, TTL: time.Second,
-		Prompt: 4 * time.Second, // a client that has not watched a claim sees its end 3 s late
+		Prompt: 4 * time.Second, // a client that has not watched a claim sees it expire 3 s late
 	})
 }
 
-// stalling returns a client whose requests reach h when delay lets them, even if their sender has left.
+// stalling returns a client whose requests reach h after delay, even if their caller has given up by
+// then.
 func stalling(h http.Handler, delay *backendtest.Delay) *http.Client {
 	return &http.Client{Transport: s3test.Transport(func(r *http.Request) (*http.Response, error) {
 		if err := r.Context().Err(); err != nil {
@@ -91,7 +93,8 @@ func TestRecipes(t *testing.T) {
 	})
 }
 
-// The requests of the probe have tests of their own, because they are the same in each play.
+// The probe's requests get no faults here, because they are the same in each scenario. They have their
+// own tests.
 func TestEveryFaultAtEveryRequest(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")

@@ -27,7 +27,7 @@ func listed(t *testing.T, b driver.Backend, prefix string) (keys []string) {
 	return keys
 }
 
-// Clients of all releases must agree on it.
+// Clients of all releases must use the same object name for a key.
 func TestTheNameOfAnObjectStays(t *testing.T) {
 	server := new(s3test.Server)
 	acquire(t, open(t, s3test.Client(server), "app"), "Reports/2026")
@@ -46,7 +46,7 @@ func TestSpellingsOfAPrefixAreOneLockAndOtherPrefixesAreNot(t *testing.T) {
 		{"A"}, {"ab"}, {"a/locks"}, {"locks"}, {"probes"}, {"a b"}, {"a+b"}, {"a%20b"}, {"a%2Fb"}, {"a?b#c&d=e"}, {"ä<&>"},
 	} {
 		acquire(t, open(t, client, spellings[0]), "k")
-		defer func() { // when all have their lock
+		defer func() { // deferred until all prefixes have their lock
 			for _, prefix := range spellings {
 				b := open(t, client, prefix)
 				if _, err := b.Acquire(t.Context(), mutex("k")); !errors.Is(err, driver.ErrHeld) {

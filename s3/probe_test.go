@@ -18,7 +18,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/s3test"
 )
 
-// A proxy stands before a server, and changes something.
+// A proxy sits in front of a server, and alters requests or responses.
 type proxy func(w http.ResponseWriter, r *http.Request, server http.Handler)
 
 func (p proxy) before(server http.Handler) http.Handler {
@@ -46,7 +46,7 @@ func pass(w http.ResponseWriter, a *httptest.ResponseRecorder) {
 	w.Write(a.Body.Bytes())
 }
 
-// changing edits the headers of the answers to a method that have an ETag.
+// changing returns a proxy that edits the headers of each response to method that has an ETag.
 func changing(method string, edit func(http.Header)) proxy {
 	return func(w http.ResponseWriter, r *http.Request, server http.Handler) {
 		a := answer(server, r)
@@ -57,7 +57,8 @@ func changing(method string, edit func(http.Header)) proxy {
 	}
 }
 
-// caching keeps the first answer to each read that has the status.
+// caching returns a proxy that caches the first GET response with the given status for each path,
+// forever.
 func caching(status int) proxy {
 	var kept sync.Map
 	return func(w http.ResponseWriter, r *http.Request, server http.Handler) {
@@ -71,7 +72,7 @@ func caching(status int) proxy {
 	}
 }
 
-// eachStart runs f on an empty server, and on one where all objects of probes exist.
+// eachStart runs f on an empty server, and on one where all probe objects already exist.
 func eachStart(t *testing.T, name string, f func(*testing.T, *s3test.Server)) {
 	for start, probes := range map[string]int{"new": 0, "used": 256} {
 		inVirtualTime(t, name+"/"+start, func(t *testing.T) {
@@ -167,7 +168,7 @@ func TestLocksWorkWithHarmlessHabitsOfServers(t *testing.T) {
 	}
 }
 
-// twice gives the client the second answer.
+// twice is a proxy that sends each request twice, and returns the second response.
 func twice(w http.ResponseWriter, r *http.Request, server http.Handler) {
 	do := s3test.Prepare(server, r)
 	do()
@@ -177,7 +178,7 @@ func twice(w http.ResponseWriter, r *http.Request, server http.Handler) {
 	io.Copy(w, resp.Body)
 }
 
-// lockTwice lets two clients have one lock in turn.
+// lockTwice checks that two clients of h can hold one lock in turn, and exclude each other.
 func lockTwice(t *testing.T, h http.Handler) {
 	t.Helper()
 	a, b := connect(t, h), connect(t, h)
@@ -197,7 +198,8 @@ func lockTwice(t *testing.T, h http.Handler) {
 	}
 }
 
-// Each request of the probe in turn gets answers that say nothing about its condition.
+// Each write of the probe in turn gets an error that does not show whether the server checked its
+// condition.
 func TestAnInconclusiveProbeGrantsNothingAndIsRetried(t *testing.T) {
 	doubts := map[int]string{500: "InternalError", 200: "InternalError", 409: "ConditionalRequestConflict", 404: "NoSuchKey", 400: "RequestTimeout", 503: "SlowDown"}
 	for status, code := range doubts {
@@ -229,7 +231,7 @@ func TestAnInconclusiveProbeGrantsNothingAndIsRetried(t *testing.T) {
 	}
 }
 
-// No attempt has time for the whole probe.
+// No single attempt has enough time for the whole probe.
 func TestTheProbeGoesOnOverSeveralAttempts(t *testing.T) {
 	eachStart(t, "slow", func(t *testing.T, server *s3test.Server) {
 		b := connect(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -59,7 +59,7 @@ func TestRequestsForAFreeKey(t *testing.T) {
 	})
 }
 
-// Waiters pause for random times, so the counts of an hour may differ from the page by a tenth.
+// Waiters poll at random intervals, so the hourly counts may differ from docs/stores/s3.md by 10%.
 func TestTheDocumentedMonthlyCostMatchesTheRequests(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it takes long")
@@ -85,7 +85,7 @@ func TestTheDocumentedMonthlyCostMatchesTheRequests(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 			server.Requests()
-			measured := time.Hour / time.Duration(1+waiters/2) // so the counts spread by about 1%
+			measured := time.Hour / time.Duration(1+waiters/2) // long enough for the counts to vary by only about 1%
 			time.Sleep(measured)
 			gets, puts := server.Requests()
 			reads, writes := float64(gets)*time.Hour.Seconds()/measured.Seconds(), float64(puts)*time.Hour.Seconds()/measured.Seconds()

@@ -13,8 +13,8 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// FuzzRequests sends any request to the handler. Whatever it is, the answer is one that a
-// client can read, and a look never shows the handle of a lock.
+// FuzzRequests sends arbitrary requests to the handler. Every response must be well-formed, and no GET
+// may reveal a lock's handle.
 func FuzzRequests(f *testing.F) {
 	h := newHandler(f, memory.New(nil), nil)
 	handle := want(f, 200, h, "POST", "/v1/acquire", object{"key": "k", "ttl_ms": 600_000, "label": "<b>é\u202e"})["handle"].(string)

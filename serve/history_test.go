@@ -17,22 +17,22 @@ import (
 	"github.com/pawlock/pawl/serve"
 )
 
-// A world is a network with two servers. It delays each message for up to seconds, loses
-// some, and brings some twice. Its chances come from a seed.
+// A world is a simulated network with two servers. It delays each message for up to five seconds, and
+// loses or duplicates some. Its randomness is seeded.
 type world struct {
 	servers [2]*serve.Handler
 	mu      sync.Mutex
 	rand    *rand.Rand // guarded by mu
 }
 
-// chance returns a number from 0 to n-1.
+// chance returns a random number from 0 to n-1.
 func (w *world) chance(n int) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.rand.IntN(n)
 }
 
-// delay is short as a rule, and sometimes longer than a TTL.
+// delay sleeps for a random time, which is usually short, and sometimes longer than a TTL.
 func (w *world) delay() {
 	most := 20
 	if w.chance(10) == 0 {
@@ -41,14 +41,15 @@ func (w *world) delay() {
 	time.Sleep(time.Duration(w.chance(most)) * time.Millisecond)
 }
 
-// send sends a request and waits for the answer, but no longer than patience.
+// send sends a request to a random server, and waits for the response. After the timeout patience, it
+// returns status 0.
 func (w *world) send(path string, body object, patience time.Duration) (int, object) {
 	answers := make(chan *httptest.ResponseRecorder, 2)
 	copies := 1 + (w.chance(8)+1)/8
 	for range copies {
 		server, lost := w.servers[w.chance(2)], w.chance(8) == 0
 		ctx, hangUp := context.WithCancel(context.Background())
-		if w.chance(2) == 0 { // or a proxy goes on when the client has gone
+		if w.chance(2) == 0 { // otherwise the request outlives the client, as it may behind a proxy
 			time.AfterFunc(patience, hangUp)
 		}
 		go func() {
@@ -117,7 +118,6 @@ func (w *world) work(h *history.History, key, id string) {
 	w.send("/v1/release", object{"handle": got["handle"]}, time.Second)
 }
 
-// No two clients ever have the same lock, whatever the network does to their requests.
 func TestNoTwoClientsHoldALock(t *testing.T) {
 	stores := map[string]func(*testing.T) [2]driver.Backend{
 		"memory": func(*testing.T) [2]driver.Backend {
@@ -144,14 +144,14 @@ func TestNoTwoClientsHoldALock(t *testing.T) {
 						clients.Go(func() {
 							for round := range 10 {
 								id := fmt.Sprintf("%016x%08x%08x", seed, client, round)
-								for key := range 2 { // one id for both
+								for key := range 2 { // the same id for both keys
 									w.work(h, fmt.Sprint("key/", key), id)
 								}
 							}
 						})
 					}
 					clients.Wait()
-					time.Sleep(2 * time.Minute) // for what is still on its way
+					time.Sleep(2 * time.Minute) // let the requests in flight finish
 					for _, v := range h.Check() {
 						t.Errorf("seed %d: %v", seed, v)
 					}

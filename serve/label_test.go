@@ -24,7 +24,7 @@ func TestACallerWithoutALabelIsShownByItsAddress(t *testing.T) {
 		{"c", `,"label":"ann"`, "192.0.2.7:4000", "ann"},
 		{"d", "", "@", ""},
 		{"e", id, "192.0.2.7:4000", "192.0.2.7"},
-		{"e", id, "192.0.2.8:4000", "192.0.2."}, // a repeat from another address finds its claim
+		{"e", id, "192.0.2.8:4000", "192.0.2."}, // a retry from another address finds the same claim
 	} {
 		r := httptest.NewRequest(http.MethodPost, "http://localhost/v1/acquire", strings.NewReader(`{"ttl_ms":3600000,"key":"`+test.key+`"`+test.fields+"}"))
 		r.Header.Set("Content-Type", "application/json")

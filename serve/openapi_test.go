@@ -12,8 +12,8 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// Each path of the API stands in openapi.yaml, and no other. A test in test/serve compares
-// the answers.
+// openapi.yaml must list exactly the paths of the API. A test in test/serve checks the responses
+// against it.
 func TestThePathsAreDescribed(t *testing.T) {
 	h, err := New(memory.New(nil), &Options{Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -21,7 +21,7 @@ func TestThePathsAreDescribed(t *testing.T) {
 	}
 	defer h.Close()
 	want := slices.DeleteFunc(slices.Sorted(maps.Keys(h.routes)), func(path string) bool {
-		return path == "/" || path == "/openapi.yaml" || path == "/metrics" // not for programs that use locks
+		return path == "/" || path == "/openapi.yaml" || path == "/metrics" // not part of the locking API
 	})
 	want = append([]string{"/healthz", "/readyz", terraformPath + "{name}"}, want...)
 	var got []string

@@ -36,7 +36,7 @@ func TestTerraformLocks(t *testing.T) {
 				lock, unlock := verbs[0], verbs[1]
 				const path = "/terraform/prod/eu/network"
 				want(t, 200, a, lock, path, infoOf(uuid1, "eva@laptop"))
-				want(t, 200, b, lock, path, infoOf(uuid1, "eva@laptop")) // it repeats a request whose answer was lost
+				want(t, 200, b, lock, path, infoOf(uuid1, "eva@laptop")) // a retry after a lost response
 				time.Sleep(time.Hour)
 				holder := want(t, 423, b, lock, path, infoOf(uuid2, "bob@ci"))
 				for name, value := range infoOf(uuid1, "eva@laptop") {
@@ -51,7 +51,7 @@ func TestTerraformLocks(t *testing.T) {
 				want(t, 200, b, unlock, path, object{"ID": uuid1}) // terraform force-unlock
 				want(t, 200, a, unlock, path, infoOf(uuid1, "eva@laptop"))
 				want(t, 200, a, lock, path, infoOf(uuid2, "bob@ci"))
-				want(t, 409, a, unlock, path, infoOf(uuid1, "eva@laptop")) // a late copy
+				want(t, 409, a, unlock, path, infoOf(uuid1, "eva@laptop")) // a late duplicate
 				want(t, 200, b, unlock, path, "")                          // tofu force-unlock
 				want(t, 200, a, lock, path, infoOf("0b1c2d3e-0000-4000-8000-000000000003", "eva@laptop"))
 			})
@@ -59,7 +59,7 @@ func TestTerraformLocks(t *testing.T) {
 	}
 }
 
-// Somebody's name is as long and as strange as he likes.
+// The Who field may have any length and any characters.
 func TestTerraformWithAnyName(t *testing.T) {
 	h := newHandler(t, memory.New(nil), nil)
 	for i, who := range []string{strings.Repeat("é", 1000), "a\nb\x00c", "", " terraform ", `<b>"eva"</b>`, "\xff\xfe"} {
@@ -70,7 +70,7 @@ func TestTerraformWithAnyName(t *testing.T) {
 	}
 }
 
-// TestRealTerraform runs terraform apply twice at once.
+// TestRealTerraform runs two terraform apply commands concurrently.
 func TestRealTerraform(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it: it needs Terraform or OpenTofu")
@@ -82,7 +82,7 @@ func TestRealTerraform(t *testing.T) {
 		}
 	}
 	locks := httptest.NewServer(newHandler(t, memory.New(nil), &serve.Options{Authorize: func(r *http.Request) (string, serve.Role) {
-		if user, password, ok := r.BasicAuth(); (ok || r.UserAgent() != "") && user+":"+password != "ci:for-locks" { // the test itself has no agent
+		if user, password, ok := r.BasicAuth(); (ok || r.UserAgent() != "") && user+":"+password != "ci:for-locks" { // the test's own requests have no User-Agent, and need no password
 			return user, serve.None
 		}
 		return "ci", serve.Locker
@@ -155,7 +155,7 @@ func write(t *testing.T, name, text string) {
 	}
 }
 
-// A stateServer keeps Terraform's state, as another server does beside pawl.
+// A stateServer stores Terraform's state, which pawl leaves to a separate server.
 type stateServer struct {
 	mu    sync.Mutex
 	state []byte
@@ -193,12 +193,12 @@ func TestFleetLock(t *testing.T) {
 			path, machine, group string
 			want                 int
 		}{
-			{unlock, "m1", "default", 200}, // it has nothing yet
+			{unlock, "m1", "default", 200}, // m1 holds nothing yet
 			{lock, "m1", "default", 200},
 			{lock, "m1", "default", 200}, // again
 			{lock, "m2", "default", 409},
 			{lock, "m2", "workers", 200},
-			{unlock, "m2", "default", 200}, // not the slot of m1
+			{unlock, "m2", "default", 200}, // does not release the slot of m1
 			{lock, "m2", "default", 409},
 			{unlock, "m1", "default", 200},
 			{unlock, "m1", "default", 200},

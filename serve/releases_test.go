@@ -34,8 +34,8 @@ func newReleaseRig(t *testing.T, claim object) *releaseRig {
 func TestARepeatedReleaseIsToldFromALoss(t *testing.T) {
 	for _, tt := range []struct {
 		name          string
-		lost          bool  // before the first release
-		before, after error // of the first release
+		lost          bool  // the lease expires before the first release
+		before, after error // injected before and after the store executes the first release
 		status        int
 		repeated      bool
 	}{
@@ -94,7 +94,7 @@ func TestARenewalThatItsReleaseOvertakesIsNoLoss(t *testing.T) {
 	})
 }
 
-// The packages for Python and Node read these words.
+// The Python and Node packages match this error text.
 func TestAReleaseThatReachedNoStoreSaysSo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newReleaseRig(t, object{"key": "k", "every_ms": 100_000})

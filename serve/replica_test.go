@@ -12,7 +12,8 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// The replica has not heard of any lock. No route may conclude from it that nothing is left to do.
+// The store is a lagging replica that has no locks. No route may conclude from it that there is
+// nothing to release.
 func TestAReplicaDecidesNoRoute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHandler(t, &backendtest.Faulty{Backend: memory.New(nil), Before: func(ctx context.Context, op backendtest.Op) error {

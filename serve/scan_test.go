@@ -16,8 +16,8 @@ import (
 	"github.com/pawlock/pawl/serve"
 )
 
-// The scan sees the lease of a dead process end. A lock that was released is no loss, and
-// neither is one that is renewed.
+// The scan must report the expired lease of a dead process as a loss, but not a lock that was released
+// or is being renewed.
 func TestALeaseThatNobodyRenewsIsALoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := memory.New(nil)
@@ -32,7 +32,7 @@ func TestALeaseThatNobodyRenewsIsALoss(t *testing.T) {
 			claims[key] = c
 		}
 		for second := range 20 {
-			do(t, h, request("GET", "/v1/locks", nil)) // somebody looks
+			do(t, h, request("GET", "/v1/locks", nil)) // a viewer keeps the scan running
 			if second == 4 {
 				if err := b.Release(t.Context(), claims["released"]); err != nil {
 					t.Fatal(err)

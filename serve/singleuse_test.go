@@ -10,7 +10,7 @@ import (
 	"github.com/pawlock/pawl/serve"
 )
 
-// A forgetful backend notes whether Redis would forget the last released ID within seconds.
+// A forgetful backend records whether a release would let Redis forget the claim's ID within seconds.
 type forgetful struct {
 	driver.Backend
 	soon bool

@@ -43,12 +43,12 @@ func TestAnAnswerSaysThatTheStoreIsStarting(t *testing.T) {
 	}
 }
 
-// Each request has an answer in time, and the answer has nothing of the store's error in it.
+// Each request must get a response in time, which must not include the store's error text.
 func TestAFailingStoreCausesTimelyErrorsWithoutSecrets(t *testing.T) {
 	const secret = "hunter2"
 	for _, tt := range []struct {
 		err  error
-		want int // 0 for any error of a server
+		want int // 0 for any 5xx status
 	}{
 		{nil, 0},
 		{errors.New("dial redis://eva:" + secret + "@db-7:6379: refused"), 502},
@@ -64,7 +64,7 @@ func TestAFailingStoreCausesTimelyErrorsWithoutSecrets(t *testing.T) {
 				over := make(chan struct{})
 				defer close(over)
 				b := &backendtest.Faulty{Backend: memory.New(nil), Before: func(context.Context, backendtest.Op) error {
-					if tt.err == nil { // the store never answers
+					if tt.err == nil { // the store never responds
 						<-over
 						return errors.New("too late")
 					}

@@ -16,7 +16,7 @@ import (
 	"github.com/pawlock/pawl/serve"
 )
 
-// teams has the users of the tests. A request names its user in the header User.
+// teams returns options with the tests' users. A request names its user in the User header.
 func teams() *serve.Options {
 	roles := map[string]serve.Role{"anna": serve.Operator, "ben": serve.Operator, "guest": serve.Viewer, "ci": serve.Locker, "shop": serve.Operator}
 	return &serve.Options{
@@ -33,7 +33,7 @@ func teams() *serve.Options {
 
 func withUsers(t *testing.T) *serve.Handler { return newHandler(t, memory.New(nil), teams()) }
 
-// as sends all requests in the name of user.
+// as wraps h so that all requests come from user.
 func as(user string, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h.ServeHTTP(w, withHeader(withHeader(r, "User", user), "fleet-lock-protocol", "true"))
@@ -105,7 +105,7 @@ func TestALockerBreaksNoLock(t *testing.T) {
 	}
 	want(t, 200, anna, "UNLOCK", "/terraform/x", info)
 	want(t, 200, ci, "LOCK", "/terraform/x", info)
-	want(t, 200, ci, "UNLOCK", "/terraform/x", nil) // its own run was killed
+	want(t, 200, ci, "UNLOCK", "/terraform/x", nil) // force-unlocks its own lock, as after a killed run
 
 	want(t, 200, ci, "POST", "/v1/pre-reboot", machine("m1"))
 	want(t, 409, anna, "POST", "/v1/pre-reboot", machine("m1"))
@@ -167,7 +167,8 @@ func TestPrefixesBoundEveryRoute(t *testing.T) {
 	})
 }
 
-// A machine cannot end a lock that merely has its name, and the name that is shown is not its ID.
+// A FleetLock machine can't release a lock whose label merely equals its ID, and the name that is
+// displayed for a holder can't be used as its ID.
 func TestDisplayedNamesCannotActAsFleetLockOrTerraformIDs(t *testing.T) {
 	h := as("", newHandler(t, memory.New(nil), nil))
 	own := want(t, 200, h, "POST", "/v1/acquire", object{"key": "fleetlock/g", "label": "freeze", "ttl_ms": 7 * 24 * 3600_000})
@@ -202,7 +203,7 @@ func TestNoAnswerShowsTheSecretOfAClient(t *testing.T) {
 	b := memory.New(nil)
 	h := newHandler(t, b, nil)
 	identity := driver.NewIdentity("web:1")
-	for range 150 { // more than one look shows
+	for range 150 { // more holders than one Inspect returns
 		if _, err := b.Acquire(t.Context(), driver.Claim{Key: "terraform/k", ID: identity.Next(), Weight: 1, Capacity: 200, TTL: time.Hour}); err != nil {
 			t.Fatal(err)
 		}

@@ -35,7 +35,7 @@ func TestABrieflyHeldKeyIsHandedOverWithoutDelay(t *testing.T) {
 	})
 }
 
-// A restless backend ends each wait at once.
+// A restless backend returns from each Wait immediately.
 type restless struct {
 	driver.Backend
 	err   error

@@ -7,7 +7,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
-// A sweep removes 1,000 rows: test/sqlstore counts them on each database.
+// A sweep removes up to 1,000 rows, which test/sqlstore checks on each database.
 func TestSweepsKeepPaceWithNewKeys(t *testing.T) {
 	for perSecond, want := range map[int]int{1: 10, 1500: 70, 100_000: 4010} {
 		synctest.Test(t, func(t *testing.T) {

@@ -20,13 +20,13 @@ func TestConformance(t *testing.T) {
 		New: func(t *testing.T) drivertest.Store {
 			addr, crash := shared, (func())(nil)
 			var backends []driver.Backend
-			if strings.Contains(t.Name(), "/Durability/") { // others would not like what it does
+			if strings.Contains(t.Name(), "/Durability/") { // these checks kill the server, so they need their own
 				server := testserver.StartZooKeeper(t, 1, "maxSessionTimeout=600000")[0]
 				addr = server.Addr
 				crash = func() {
 					server.Kill()
 					server.Start()
-					for _, b := range backends { // which have to notice that it is back
+					for _, b := range backends { // wait until each client has reconnected
 						polltest.UntilNil(t, "a client is connected again", func() error {
 							_, err := b.Inspect(t.Context(), "none", 1)
 							return err
@@ -46,14 +46,14 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// long is the TTL of a claim whose end is not the subject.
+// long is the TTL for claims that must not expire during a test.
 const long = 5 * time.Minute
 
 // shortTTL is the TTL of a claim whose end a test waits for. A third of it outlasts a pause of the
 // machine.
 const shortTTL = 12 * time.Second
 
-// connect returns a backend whose session is longer than any test has patience for.
+// connect returns a backend whose session timeout is longer than any test waits.
 func connect(t testing.TB, addrs ...string) driver.Backend {
 	t.Helper()
 	return connectFor(t, 10*time.Minute, addrs...)

@@ -14,7 +14,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A brittle connection fails to send a request for /break, and the second login.
+// A brittle connection fails to write any request for /break, and the second login.
 type brittle struct {
 	net.Conn
 	logins *atomic.Int32

@@ -9,7 +9,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// lastingDirs makes the nodes of keys so that the server deletes none.
+// lastingDirs creates the nodes of keys as persistent nodes, which the server never deletes by itself.
 type lastingDirs struct{ *rig }
 
 func (r lastingDirs) make(key string) {

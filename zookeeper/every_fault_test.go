@@ -34,8 +34,9 @@ func TestEveryFaultAtEveryRequest(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		b.(*pool).first.records = 1 // no sweep in the background: the force has one
-		// What a play leaves would keep the session until its TTL.
+		b.(*pool).first.records = 1 // otherwise the record of a forced release would start a sweep in the background
+		// Close the connection directly, because a scenario's leftover claims would keep the session
+		// open until they expire.
 		t.Cleanup(func() { go b.(*pool).first.conn.Close() })
 		return b
 	})
@@ -77,7 +78,7 @@ func (i *injector) send(r request) (reply, error) {
 		deleted = r.op == "delete" && err == nil
 		return a, err
 	}
-	if r.op == "get" || r.op == "children" || r.op == "sync" { // a leader that is cut off answers a sync
+	if r.op == "get" || r.op == "children" || r.op == "sync" { // a leader that is cut off still responds to a sync
 		q.Replica = func(ctx context.Context) (reply, error) { return i.replica(ctx, r, q.Do) }
 	}
 	// Only a silence waits for ctx. It stands for monitoredConn, which gives up a silent connection.
@@ -93,7 +94,8 @@ func (i *injector) send(r request) (reply, error) {
 	return a, err
 }
 
-// watch passes on the one event of a watch. The end of the session always comes through.
+// watch forwards the single event of a watch, which the injector may drop or duplicate. The event for
+// the end of the session is always delivered.
 func (i *injector) watch(events <-chan zk.Event) <-chan zk.Event {
 	stream, out := i.in.Stream(), make(chan zk.Event, 2)
 	go func() {

@@ -15,14 +15,14 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(testserver.Run(m)) }
 
-// SharedSession is the longest session that the shared server agrees to.
+// SharedSession is the longest session timeout that the shared server accepts.
 const SharedSession = time.Hour
 
-// roots has the root of each top-level test on the shared server, by name.
+// roots maps the name of each top-level test to its root path on the shared server.
 var roots sync.Map
 
-// SharedServer returns the address of the server of this package. It gives the test, with all
-// its subtests, a root of its own: see RootOf.
+// SharedServer returns the address of the server that this package's tests share. It gives the test
+// and all its subtests their own root path: see RootOf.
 func SharedServer(t testing.TB) string {
 	t.Helper()
 	name, _, _ := strings.Cut(t.Name(), "/")
@@ -34,7 +34,8 @@ func SharedServer(t testing.TB) string {
 	})
 }
 
-// RootOf returns the root of the test. On a server of its own that is the default.
+// RootOf returns the test's root path. For a test that does not use the shared server, that is the
+// default, /pawl.
 func RootOf(t testing.TB) string {
 	name, _, _ := strings.Cut(t.Name(), "/")
 	if root, ok := roots.Load(name); ok {
@@ -43,7 +44,8 @@ func RootOf(t testing.TB) string {
 	return "/pawl"
 }
 
-// Dial is Options.Dial without the client's limit of a second, which a pause of the machine outlasts.
+// Dial is an Options.Dial that ignores the ZooKeeper client's one-second timeout, which a pause of the
+// machine could exceed.
 func Dial(_ context.Context, network, address string) (net.Conn, error) {
 	return net.DialTimeout(network, address, time.Minute)
 }

@@ -25,10 +25,10 @@ import (
 
 var faultsFor = flag.Duration("zookeeper.faults", 8*time.Second, "how long the servers and wires of an ensemble are made to fail")
 
-// An ensemble is three servers, some of which may be down.
+// An ensemble is a group of ZooKeeper servers, some of which may be down.
 type ensemble []*testserver.ZooKeeper
 
-// find waits until a server is in mode, leader or follower, and returns it.
+// find waits until a server is in the given mode, "leader" or "follower", and returns it.
 func (e ensemble) find(t *testing.T, mode string) *testserver.ZooKeeper {
 	t.Helper()
 	var found *testserver.ZooKeeper
@@ -44,13 +44,14 @@ func (e ensemble) find(t *testing.T, mode string) *testserver.ZooKeeper {
 	return found
 }
 
-// A station is a client with wires of its own to all servers.
+// A station is a client with its own proxy to each server.
 type station struct {
 	client  *pawl.Client
 	proxies []*testserver.Proxy
 }
 
-// station connects a client to first, and lets it know of the others.
+// station returns a client of all servers. If first is not nil, the client's first connection goes to
+// that server.
 func (e ensemble) station(t *testing.T, ttl, session time.Duration, first *testserver.ZooKeeper) *station {
 	t.Helper()
 	s := new(station)
@@ -89,7 +90,7 @@ func (s *station) all(do func(*testserver.Proxy)) {
 
 func (s *station) heal() { s.all((*testserver.Proxy).Heal) }
 
-// try returns the first answer of a server to a TryAcquire.
+// try calls TryAcquire until a server responds, and returns the result.
 func (s *station) try(t *testing.T, key string) error {
 	t.Helper()
 	return firstAnswer(t, func() error {
@@ -98,8 +99,8 @@ func (s *station) try(t *testing.T, key string) error {
 	})
 }
 
-// firstAnswer is for a client whose connection the test has broken. It repeats a request only
-// while that gets no answer, and returns the answer, right or wrong.
+// firstAnswer retries request while the client is disconnected, and returns the first response,
+// whatever it is. It is for clients whose connection the test has broken.
 func firstAnswer(t *testing.T, request func() error) (answer error) {
 	t.Helper()
 	polltest.UntilNil(t, "a server answers", func() error {
@@ -117,10 +118,10 @@ func disconnected(err error) bool {
 		err != nil && strings.Contains(err.Error(), "no server can be reached")
 }
 
-// Three servers, of which one is down or silent now and then.
+// The subtests share three servers, which they kill and freeze in turn.
 func TestThreeServers(t *testing.T) {
 	t.Parallel()
-	servers := ensemble(testserver.StartZooKeeper(t, 3, "syncLimit=45")) // so a pause of the machine starts no election
+	servers := ensemble(testserver.StartZooKeeper(t, 3, "syncLimit=45")) // so that a pause of the machine causes no election
 	t.Run("a lock survives the loss of one", func(t *testing.T) { survives(t, servers) })
 	t.Run("a session lasts for as long as was granted", func(t *testing.T) { lasts(t, servers) })
 	t.Run("a leader that is cut off refuses nothing", func(t *testing.T) { cutOffLeader(t, servers) })
@@ -128,8 +129,8 @@ func TestThreeServers(t *testing.T) {
 	t.Run("what clients saw is sound", func(t *testing.T) { sound(t, servers) })
 }
 
-// survives: a lock goes on while one of the servers is lost, the one that its
-// holder used or the leader, killed or frozen.
+// survives checks that a lease is kept when the holder's server, a follower or the leader, is killed
+// or frozen.
 func survives(t *testing.T, servers ensemble) {
 	const ttl = 30 * time.Second
 	for _, fault := range []struct {
@@ -154,7 +155,7 @@ func survives(t *testing.T, servers ensemble) {
 				switch {
 				case lease.Context(t.Context()).Err() != nil:
 					t.Fatalf("%v after the fault: %v", time.Since(struck), context.Cause(lease.Context(t.Context())))
-				case lease.Deadline().Before(struck.Add(ttl + time.Second)): // sent a second after it at the earliest
+				case lease.Deadline().Before(struck.Add(ttl + time.Second)): // no renewal sent a second or more after the fault has succeeded yet
 					return fmt.Errorf("it ends %v after the fault", lease.Deadline().Sub(struck))
 				}
 				return nil
@@ -176,13 +177,13 @@ func survives(t *testing.T, servers ensemble) {
 	}
 }
 
-// A holder that is cut off from all servers learns of its loss before another client gets
-// the lock, even if its session goes on for long.
+// A holder that is cut off from all servers must learn of its loss before another client gets the
+// lock, even if its session timeout is long.
 func TestAPartitionedHolderIsToldFirst(t *testing.T) {
 	t.Parallel()
 	servers := ensemble{{Addr: zookeeper.SharedServer(t)}}
 	const ttl = shortTTL
-	for _, session := range []time.Duration{ttl*5/4 + time.Second, long} { // either may end the claim
+	for _, session := range []time.Duration{ttl*5/4 + time.Second, long} { // the claim may expire with its session or with its TTL
 		t.Run(session.String(), func(t *testing.T) {
 			t.Parallel()
 			holder, other := servers.station(t, ttl, session, nil), servers.station(t, 3*time.Minute, long, nil)
@@ -225,8 +226,8 @@ func TestAPartitionedHolderIsToldFirst(t *testing.T) {
 	}
 }
 
-// When a session has expired its claims are gone, and the same backend takes new
-// ones, in a new session. It holds by no node of the old one.
+// When a session expires, its claims are gone. The same backend then acquires new ones in a new
+// session, and must not rely on any node of the old session.
 func TestASessionThatExpired(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
@@ -240,7 +241,7 @@ func TestASessionThatExpired(t *testing.T) {
 	raw := rawClient(t, addr)
 	nodes := func() []string {
 		names, _, err := raw.Children(zookeeper.RootOf(t) + "/k")
-		if err != nil && !errors.Is(err, zk.ErrNoNode) { // the server removes the parent when it is empty
+		if err != nil && !errors.Is(err, zk.ErrNoNode) { // the server deletes the key's node once it is empty
 			t.Fatal(err)
 		}
 		return names
@@ -263,7 +264,7 @@ func TestASessionThatExpired(t *testing.T) {
 	if err := u.Release(t.Context(), held); !errors.Is(err, driver.ErrLost) {
 		t.Errorf("Release of what was lost: got %v, want ErrLost", err)
 	}
-	next := u.await(ctx, waits) // the waiters join again
+	next := u.await(ctx, waits) // the waiter joins the queue again
 	if next.Grant.Token <= held.Grant.Token {
 		t.Errorf("token in the new session: got %d, want more than %d", next.Grant.Token, held.Grant.Token)
 	}
@@ -272,8 +273,8 @@ func TestASessionThatExpired(t *testing.T) {
 	}
 }
 
-// sound: servers are killed and frozen, clients cut off, their connections broken,
-// one fault about every second: what the clients saw is sound, with no exception.
+// sound repeatedly kills or freezes a server, cuts off a client, or breaks its connections. It checks
+// that the history of the clients' leases has no violation at all.
 func sound(t *testing.T, servers ensemble) {
 	if testing.Short() {
 		t.Skip("takes 15 s")
@@ -325,7 +326,7 @@ func sound(t *testing.T, servers ensemble) {
 	})
 }
 
-// After Close, and once nothing is held, every call says so at once.
+// After Close, and once nothing is held, every call returns ErrClosed immediately.
 func TestAClosedBackendIsFinal(t *testing.T) {
 	t.Parallel()
 	b := connect(t, zookeeper.SharedServer(t))

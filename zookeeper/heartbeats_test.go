@@ -13,7 +13,7 @@ func TestLastSeenByLeaderFollowsFromAnsweredHeartbeats(t *testing.T) {
 	at := func(s float64) time.Time { return start.Add(time.Duration(s * float64(time.Second))) }
 	for name, test := range map[string]struct {
 		connected float64
-		answered  [][2]float64 // sent, answered
+		answered  [][2]float64 // when each heartbeat was sent and answered, in seconds
 		sent      float64
 		want      float64
 	}{
@@ -29,7 +29,7 @@ func TestLastSeenByLeaderFollowsFromAnsweredHeartbeats(t *testing.T) {
 		"a request before them":         {0, [][2]float64{{10, 10}, {20, 20}, {90, 90}, {100, 100}}, 15, -1},
 	} {
 		var s heartbeats
-		s.answered(at(-5), at(-5)) // on the connection before
+		s.answered(at(-5), at(-5)) // on the previous connection
 		s.connected(at(test.connected))
 		for _, g := range test.answered {
 			s.answered(at(g[0]), at(g[1]))

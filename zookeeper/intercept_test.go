@@ -9,13 +9,13 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// A request is one call of a client.
+// A request is one call to the ZooKeeper client.
 type request struct {
 	op, path string
 	do       func() (reply, error)
 }
 
-// A reply has what any request may return.
+// A reply holds the results of any kind of request.
 type reply struct {
 	text    string
 	raw     []byte
@@ -25,7 +25,7 @@ type reply struct {
 	results []zk.MultiResponse
 }
 
-// name tells what the request does to which kind of node, as in "get-claim".
+// name returns the request's operation and the kind of node that it accesses, such as "get-claim".
 func (r request) name() string {
 	switch {
 	case strings.Contains(path.Base(r.path), "-lock-"):
@@ -102,7 +102,7 @@ func (c intercepted) GetW(path string) ([]byte, *zk.Stat, <-chan zk.Event, error
 	return r.raw, r.stat, r.events, err
 }
 
-// Multi goes by the path of its first operation.
+// Multi names the request after the path of its first operation.
 func (c intercepted) Multi(ops ...any) ([]zk.MultiResponse, error) {
 	op, first := "multi", ""
 	switch o := ops[0].(type) {
@@ -136,11 +136,11 @@ func (c intercepted) Sync(path string) (string, error) {
 	return r.text, err
 }
 
-// hooks let a test act at a request, by its name. Each hook runs once.
+// hooks let a test run code at the next request with a given name. Each hook runs once.
 type hooks struct {
 	listMu sync.Mutex
 	list   []hook
-	sent   map[string]int // how many requests of each name have come
+	sent   map[string]int // the number of requests by name
 }
 
 type hook struct {
@@ -185,7 +185,7 @@ func (h *hooks) pending() (names []string) {
 	return names
 }
 
-// count returns how many requests with that name have come since the last call.
+// count returns how many requests with that name were sent since the last call for that name.
 func (h *hooks) count(name string) int {
 	h.listMu.Lock()
 	defer h.listMu.Unlock()

@@ -17,7 +17,7 @@ import (
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-// A user is a backend and an identity, as of a process of its own.
+// A user is a backend with its own identity, like a separate process.
 type user struct {
 	driver.Backend
 	t   *testing.T
@@ -46,7 +46,7 @@ func (u user) take(c driver.Claim) driver.Claim {
 	return c
 }
 
-// refuse acquires c, for which there must be no room.
+// refuse tries to acquire c, checks that the key is held, and returns the error.
 func (u user) refuse(c driver.Claim) *driver.HeldError {
 	u.t.Helper()
 	g, err := u.Acquire(u.t.Context(), c)
@@ -57,7 +57,7 @@ func (u user) refuse(c driver.Claim) *driver.HeldError {
 	return held
 }
 
-// await waits for c as the core does, and returns it with its grant.
+// await waits for c as pawl.Client does, and returns it with its grant.
 func (u user) await(ctx context.Context, c driver.Claim) driver.Claim {
 	u.t.Helper()
 	for {
@@ -81,7 +81,7 @@ func (u user) await(ctx context.Context, c driver.Claim) driver.Claim {
 	}
 }
 
-// lost checks that the first answer to a renewal of c is ErrLost.
+// lost checks that the first response to a renewal of c is ErrLost.
 func (u user) lost(c driver.Claim) {
 	u.t.Helper()
 	err := firstAnswer(u.t, func() error {
@@ -93,7 +93,7 @@ func (u user) lost(c driver.Claim) {
 	}
 }
 
-// A raw client sees the nodes as other programs do.
+// rawClient returns a plain ZooKeeper client, which sees the nodes as other programs do.
 func rawClient(t *testing.T, addrs ...string) *zk.Conn {
 	t.Helper()
 	conn, events, err := zk.Connect(addrs, time.Minute, zk.WithLogger(log.New(io.Discard, "", 0)))
@@ -108,8 +108,8 @@ func rawClient(t *testing.T, addrs ...string) *zk.Conn {
 	return conn
 }
 
-// The node of a key is a container, which the store deletes when it is empty. The notice
-// of a claim that was ended by force survives that, and so do floors.
+// A key's node is a container node, which the server deletes when it is empty. The notice of a forced
+// release and the key's token floor must survive that.
 func TestNoticesAndFloorsSurviveTheDeletionOfAKeysNode(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
@@ -140,7 +140,7 @@ func TestNoticesAndFloorsSurviveTheDeletionOfAKeysNode(t *testing.T) {
 				t.Errorf("%s of a claim that was ended by force: got %v, want that ops forced it", what, err)
 			}
 		}
-		b.Release(t.Context(), b.take(b.mutex("forced", long))) // with a new node
+		b.Release(t.Context(), b.take(b.mutex("forced", long))) // creates the key's node again
 		dropped("forced")
 	}
 	if st, err := b.Inspect(t.Context(), "forced", 1); err != nil || len(st.Notices) != 1 {
@@ -173,8 +173,8 @@ func TestNoticesAndFloorsSurviveTheDeletionOfAKeysNode(t *testing.T) {
 	}
 }
 
-// A process that is gone holds up those who wait for its TTL, and not for the
-// session, which is longer. It relies on nothing after that either.
+// A dead process blocks the waiters only for its TTL, not for its longer session timeout. If it comes
+// back, it must find its claim lost.
 func TestClaimsOfADeadProcessExpireWithTheirTTL(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
@@ -182,7 +182,7 @@ func TestClaimsOfADeadProcessExpireWithTheirTTL(t *testing.T) {
 	dead, alive := newUser(t, proxy.Addr), newUser(t, addr)
 	const ttl = shortTTL
 	held := dead.take(dead.mutex("k", ttl))
-	dead.refuse(dead.mutex("k", ttl)) // and one in the queue, between the holder and the living
+	dead.refuse(dead.mutex("k", ttl)) // the dead process also has a waiter, ahead of the live one
 	waits := alive.mutex("k", ttl)
 	alive.refuse(waits)
 	sent := time.Now()
@@ -191,7 +191,7 @@ func TestClaimsOfADeadProcessExpireWithTheirTTL(t *testing.T) {
 		t.Fatal(err)
 	}
 	proxy.Blackhole()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute) // less than the session
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute) // shorter than the session timeout
 	defer cancel()
 	next := alive.await(ctx, waits)
 	if since := time.Since(sent); since < g.TTL {
@@ -208,11 +208,10 @@ func TestClaimsOfADeadProcessExpireWithTheirTTL(t *testing.T) {
 	if _, err := alive.Renew(t.Context(), next); err != nil {
 		t.Errorf("Renew of the next: %v", err)
 	}
-	dead.refuse(dead.mutex("k", ttl)) // a new claim of the same process
+	dead.refuse(dead.mutex("k", ttl)) // the same process can make a new claim
 }
 
-// A renewal that comes while others watch keeps the claim: only a version that
-// nobody has changed for the whole TTL is ended.
+// A waiter may delete a holder's node only if the node's version has not changed for a whole TTL.
 func TestAWaiterDoesNotExpireAHolderThatRenews(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
@@ -239,8 +238,8 @@ func TestAWaiterDoesNotExpireAHolderThatRenews(t *testing.T) {
 	}
 }
 
-// Another process renews, and asks in the place of a claim that waits. The claims
-// keep their order in the queue, go over to its session, and outlive the first one.
+// A second process renews a holder's claim, and repeats a waiter's request. Both claims must move to
+// its session, keep their order in the queue, and survive the loss of the first process.
 func TestClaimsMoveToTheSessionThatRenewsThem(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
@@ -256,7 +255,7 @@ func TestClaimsMoveToTheSessionThatRenewsThem(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	first.TTL = long // only the first TTL has to pass
+	first.TTL = long // the test needs only the original TTL to pass
 	g, err := b.Renew(t.Context(), first)
 	if err != nil || g.Token != first.Grant.Token {
 		t.Fatalf("Renew by another process: got %+v, %v, want the same token, %d", g, err, first.Grant.Token)
@@ -280,7 +279,7 @@ func TestClaimsMoveToTheSessionThatRenewsThem(t *testing.T) {
 	if len(owners) != 1 {
 		t.Errorf("the claims belong to %d sessions, want that of the process which asked last", len(owners))
 	}
-	proxy.Blackhole() // and the first process ends nothing by its timers
+	proxy.Blackhole() // so the first process's timers can't delete any node
 	time.Sleep(ttl + ttl/4)
 	if _, err := b.Renew(t.Context(), first); err != nil {
 		t.Fatalf("Renew of a claim that has gone over: %v", err)
@@ -300,8 +299,8 @@ func TestClaimsMoveToTheSessionThatRenewsThem(t *testing.T) {
 	}
 }
 
-// An attempt whose time is over takes nothing back: another one of the same claim
-// may have been granted what it sees.
+// An attempt whose deadline has passed must not delete its node, because another attempt for the same
+// claim may have been granted with it.
 func TestALateAttemptUndoesNoOther(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)

@@ -14,9 +14,9 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// minority: two servers of three are lost. Holders learn of their loss in time. Other
-// clients learn of an outage, and not that the lock is held. That is true even if the
-// last server would serve reads. When one server is back, everything works again.
+// minority kills two of the three servers. The holder must learn of its loss in time. Clients must see
+// an outage, not a held lock, even if the remaining server would serve reads. Once the servers are
+// back, locks must work again.
 func minority(t *testing.T, servers ensemble) {
 	const ttl = shortTTL
 	holder, other := servers.station(t, ttl, 40*time.Second, nil), servers.station(t, ttl, 40*time.Second, nil)
@@ -45,7 +45,7 @@ func minority(t *testing.T, servers ensemble) {
 	for _, s := range lost {
 		s.Start()
 	}
-	if err := other.try(t, "back"); err != nil && !errors.Is(err, pawl.ErrHeld) { // a try without an answer may hold it
+	if err := other.try(t, "back"); err != nil && !errors.Is(err, pawl.ErrHeld) { // an earlier try that got no response may hold the key
 		t.Fatal(err)
 	}
 	next, err := other.client.Mutex("minority").Acquire(t.Context())
@@ -57,8 +57,9 @@ func minority(t *testing.T, servers ensemble) {
 	}
 }
 
-// cutOffLeader: a leader without followers answers a sync, and reads from its own state, until
-// syncLimit ticks have passed. Meanwhile the others may have elected a new leader, and freed the key.
+// cutOffLeader checks that a leader without followers does not report a key as held. Until syncLimit
+// ticks have passed, such a leader responds to a sync, and serves reads from its own state. In that
+// time the other servers may have elected a new leader, and released the key.
 func cutOffLeader(t *testing.T, servers ensemble) {
 	leader := servers.find(t, "leader")
 	u := newUser(t, leader.Addr)

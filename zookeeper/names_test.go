@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Distinct keys never meet in one node, and each can be read back.
+// Distinct keys never share a node, and each node name decodes to its key.
 func TestNames(t *testing.T) {
 	seen := make(map[string]string)
 	for _, key := range []string{"a", "a/b", "a%2Fb", "/a", "a/", ".", "..", "...", "%2E", "%", "\x00", "😀", "zookeeper", "a.b", strings.Repeat("/", 64<<10)} {
@@ -29,11 +29,11 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// Programs that keep locks below a node must recognise which names are claims.
+// A node counts as a claim if its name ends in a sequence number, whichever program created it.
 func TestClaimsEndInANumber(t *testing.T) {
 	for name, want := range map[string]bool{
 		"_c_x-lock-0000000000": true, "_c_x-lock-2147483647": true, "x__lock__0000000007": true,
-		"_c_x-lock--2147483648": true, "_c_x-lock--000000005": true, // of servers whose counter wraps around
+		"_c_x-lock--2147483648": true, "_c_x-lock--000000005": true, // from servers whose counter overflows
 		"config": false, "lock-1": false, "000000005": false, "": false,
 	} {
 		if got := sequential(name); got != want {
@@ -42,7 +42,7 @@ func TestClaimsEndInANumber(t *testing.T) {
 	}
 }
 
-// The names of nodes are stored, so they are the same in every release.
+// Node names are stored data, so they must be the same in every release.
 func TestTheNameOfEachByte(t *testing.T) {
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_~:."
 	for c := range 256 {

@@ -17,7 +17,7 @@ import (
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-// nodes returns the names below path.
+// nodes returns the names of the children of path.
 func nodes(t *testing.T, raw *zk.Conn, path string) []string {
 	t.Helper()
 	names, _, err := raw.Children(path)
@@ -27,8 +27,8 @@ func nodes(t *testing.T, raw *zk.Conn, path string) []string {
 	return names
 }
 
-// Somebody deletes a holder's node: the next in the queue has the key, the holder is
-// told at its next renewal, and to force out what is gone changes nothing.
+// An operator deletes a holder's node. The next waiter gets the key, the holder learns of the loss at
+// its next renewal, and a forced release of the deleted claim changes nothing.
 func TestANodeIsDeletedByHand(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
@@ -55,7 +55,7 @@ func TestANodeIsDeletedByHand(t *testing.T) {
 	if _, err := b.Renew(t.Context(), next); err != nil {
 		t.Errorf("Renew of the next: %v", err)
 	}
-	// Two at once force out the same holder, and a third deletes its node.
+	// Two forced releases and a deletion of the same node race with each other.
 	done := make(chan error, 2)
 	for range 2 {
 		go func() { done <- a.Revoke(t.Context(), "k", next.ID, driver.Notice{Force: true}) }()
@@ -69,8 +69,8 @@ func TestANodeIsDeletedByHand(t *testing.T) {
 	a.take(a.mutex("k", long))
 }
 
-// Somebody deletes or overwrites a holder's node, and its work ends before the next
-// renewal: the release says so.
+// An operator deletes or overwrites a holder's node, and the holder finishes before its next renewal.
+// The release must report the loss.
 func TestAReleaseTellsThatItsNodeWasTaken(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
@@ -93,7 +93,7 @@ func TestAReleaseTellsThatItsNodeWasTaken(t *testing.T) {
 	}
 }
 
-// The node ahead vanishes at any moment around the start of the wait.
+// The node ahead of the waiter is deleted at a random moment around the start of Wait.
 func TestTheNodeAheadVanishesAsItIsWatched(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
@@ -119,9 +119,9 @@ func TestTheNodeAheadVanishesAsItIsWatched(t *testing.T) {
 	}
 }
 
-// Connections break all the time, while clients acquire, release and give up locks at
-// random. Only the nodes of present holders stay. Later locks work as before, and a
-// closed client leaves nothing.
+// Connections keep breaking while a client acquires, releases and gives up at random. Only the nodes
+// of current holders may remain. Later locks must work as before, and a closed client must leave no
+// nodes.
 func TestBrokenConnectionsLeaveNothingBehind(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
@@ -152,7 +152,7 @@ func TestBrokenConnectionsLeaveNothingBehind(t *testing.T) {
 		if lease, err := client.Mutex("k").Acquire(ctx); err == nil {
 			dead, kill := context.WithCancel(t.Context())
 			kill()
-			lease.Release(dead) // which works on a context that is over
+			lease.Release(dead) // Release must work even with a cancelled context
 		}
 		cancel()
 	}
@@ -165,7 +165,7 @@ func TestBrokenConnectionsLeaveNothingBehind(t *testing.T) {
 		return nil
 	})
 	var lease *pawl.Lease
-	err = firstAnswer(t, func() (err error) { // the last connection may just be made anew
+	err = firstAnswer(t, func() (err error) { // the client may still be reconnecting
 		lease, err = client.Mutex("k").Acquire(t.Context())
 		return err
 	})

@@ -15,8 +15,8 @@ import (
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-// A server that is starting takes a connection and never answers on it: the client
-// turns to the server again long before a lease that it may keep would end.
+// A server that is starting may accept a connection and never respond on it. The client must reconnect
+// long before its leases would expire.
 func TestTheClientReconnectsAfterAnUnansweredHandshake(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
@@ -56,8 +56,8 @@ func TestTheClientReconnectsAfterAnUnansweredHandshake(t *testing.T) {
 	})
 }
 
-// A client that tries again and again, without waiting, ends the claim of a dead process
-// just like a waiter, and not sooner.
+// A client that retries without queueing must expire a dead process's claim as a waiter does, and no
+// sooner.
 func TestRepeatedTriesExpireTheClaimOfADeadProcess(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
@@ -81,8 +81,8 @@ func TestRepeatedTriesExpireTheClaimOfADeadProcess(t *testing.T) {
 	}
 }
 
-// A backend that was closed takes nothing any more, and ends what it has kept with
-// its TTL, unless it is released before.
+// A closed backend rejects new acquires. Its remaining claims expire with their TTL, unless they are
+// released first.
 func TestAClosedBackendTakesNothing(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
@@ -118,9 +118,9 @@ func TestAClosedBackendTakesNothing(t *testing.T) {
 	})
 }
 
-// lasts: a follower is lost together with the holder, at once after it has answered
-// a renewal, so that the leader need not know of that. The claim outlasts its grant,
-// which is for the longest TTL that there is.
+// lasts kills a follower, the holder's only server, right after it has responded to a renewal, so the
+// leader may not know of that renewal. The claim asks for the longest possible TTL, and must last at
+// least as long as its grant says.
 func lasts(t *testing.T, servers ensemble) {
 	const session = 10 * time.Second
 	victim, leader := servers.find(t, "follower"), servers.find(t, "leader")
@@ -136,7 +136,7 @@ func lasts(t *testing.T, servers ensemble) {
 		return err
 	})
 	c := u.take(u.mutex("lasts", u.Traits().MaxTTL))
-	time.Sleep(session/3 - 200*time.Millisecond) // just before the client pings
+	time.Sleep(session/3 - 200*time.Millisecond) // until just before the client would ping
 	sent := time.Now()
 	g, err := u.Renew(t.Context(), c)
 	victim.Kill()

@@ -18,7 +18,7 @@ func TestALeaderIsCutOffFromItsPeers(t *testing.T) {
 	t.Parallel()
 	const ttl, session = 45 * time.Second, time.Minute
 	peers := new(testserver.Peers)
-	servers := ensemble(testserver.StartZooKeeperOn(t, peers, 3, "syncLimit=45")) // so a pause of the machine starts no election
+	servers := ensemble(testserver.StartZooKeeperOn(t, peers, 3, "syncLimit=45")) // so that a pause of the machine causes no election
 	leader := servers.find(t, "leader")
 	holder, other := servers.station(t, ttl, session, leader), servers.station(t, ttl, session, leader)
 	stranded := ensemble{leader}.station(t, ttl, session, nil)

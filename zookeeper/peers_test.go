@@ -19,7 +19,7 @@ import (
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-// A peer is another program with a lock of its own library.
+// A peer is another program that locks with a different ZooKeeper library.
 type peer struct {
 	name string
 	in   io.Writer
@@ -49,7 +49,7 @@ func startPeer(t *testing.T, name string, args ...string) *peer {
 	return &peer{name, in, bufio.NewScanner(out)}
 }
 
-// startCurator starts a program with Curator, which it compiles.
+// startCurator compiles and starts a peer that uses Curator.
 func startCurator(t *testing.T, addr string) *peer {
 	testserver.Require(t, "curator", "java", "javac")
 	var path []string
@@ -68,8 +68,8 @@ func startCurator(t *testing.T, addr string) *peer {
 	return startPeer(t, "Curator", "java", "-Xmx128m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classes, "Peer", addr)
 }
 
-// startKazoo starts a program with kazoo. Debian's module is for Debian's
-// interpreter, which need not come first.
+// startKazoo starts a peer that uses kazoo. It tries /usr/bin/python3 first, because Debian installs
+// kazoo for that interpreter, which may not be first in PATH.
 func startKazoo(t *testing.T, addr string) *peer {
 	for _, python := range []string{"/usr/bin/python3", "python3"} {
 		if exec.Command(python, "-Ic", "import kazoo").Run() == nil {
@@ -95,7 +95,7 @@ func (p *peer) answer(t *testing.T) bool {
 	return p.out.Text() == "yes"
 }
 
-// acquire reports whether p has the lock, for which it waits for d.
+// acquire has p wait up to d for the lock at path, and reports whether p got it.
 func (p *peer) acquire(t *testing.T, path string, d time.Duration) bool {
 	t.Helper()
 	p.send(t, "acquire %s %d", path, d.Milliseconds())
@@ -110,8 +110,7 @@ func (p *peer) release(t *testing.T) {
 	}
 }
 
-// The locks of others on the node of a key exclude ours, and are excluded by
-// them, in one line.
+// Other libraries' locks on a key's node and pawl's locks exclude each other.
 func TestCuratorAndKazooShareOneQueueWithPawl(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
@@ -129,7 +128,7 @@ func TestCuratorAndKazooShareOneQueueWithPawl(t *testing.T) {
 				return c
 			}
 
-			// They hold it, and we wait.
+			// The peer holds the lock, and pawl waits.
 			if !theirs.acquire(t, path, time.Minute) {
 				t.Fatal("they can't have a free key")
 			}
@@ -151,7 +150,7 @@ func TestCuratorAndKazooShareOneQueueWithPawl(t *testing.T) {
 			theirs.release(t)
 			next = ours.await(ctx, next)
 
-			// We hold it, as one and as several.
+			// pawl holds the lock, first exclusively and then shared.
 			if theirs.acquire(t, path, 300*time.Millisecond) {
 				t.Error("they have what we hold")
 			}
@@ -167,8 +166,8 @@ func TestCuratorAndKazooShareOneQueueWithPawl(t *testing.T) {
 				t.Error("they have what a reader of ours holds")
 			}
 
-			// They wait, with one of ours behind them, and all are served in order. A
-			// claim that moves to another session keeps its place for them too.
+			// The peer waits, with a pawl waiter behind it, and both are served in order. The peer must
+			// also respect the place of a claim that moves to another session.
 			theirs.send(t, "acquire %s 120000", path)
 			polltest.UntilNil(t, "they are in the queue", func() error {
 				if st, err := ours.Inspect(ctx, key, 1); err != nil || st.Waiting != 1 {
@@ -196,7 +195,7 @@ func TestCuratorAndKazooShareOneQueueWithPawl(t *testing.T) {
 			theirs.release(t)
 			behind = ours.await(ctx, behind)
 
-			// By force their node goes; and theirs is deleted without a word.
+			// A forced release deletes the peer's node, without notifying the peer.
 			if err := ours.Release(ctx, behind); err != nil {
 				t.Error(err)
 			}

@@ -12,7 +12,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// A tampered connection lets a test write each request in the client's place.
+// A tampered connection passes each of the client's writes to a function of the test.
 type tampered struct {
 	net.Conn
 	write func(net.Conn, []byte) (int, error)
@@ -43,7 +43,8 @@ func TestDuplicateAndStaleRequestsLeaveNoNodes(t *testing.T) {
 		r.rises(r.claim("doubled", 1), c.Grant.Token+15)
 	})
 	t.Run("a request of an old connection", func(t *testing.T) {
-		// The client's end of each connection is a pipe, so the server's end outlives it.
+		// The client writes to a pipe, so the real connection to the server stays open when the client
+		// closes its end.
 		arrive, first := make(chan func(), 1), new(atomic.Bool)
 		r := newRig(t, addr, func(o *Options) {
 			o.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -66,7 +67,7 @@ func TestDuplicateAndStaleRequestsLeaveNoNodes(t *testing.T) {
 					arrive <- func() {
 						server.Write(late)
 						server.SetDeadline(time.Now().Add(time.Minute))
-						<-ended // the server has answered, or has closed the connection
+						<-ended // the server has responded, or has closed the connection
 					}
 					return 0, io.ErrClosedPipe
 				}}, nil

@@ -10,7 +10,8 @@ import (
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-// The recipes run alone, because their crowds and the other tests would starve each other.
+// This test is not parallel, because its many contending clients and the other tests would starve each
+// other.
 func TestRecipes(t *testing.T) {
 	addr := zookeeper.SharedServer(t)
 	recipetest.Run(t, recipetest.Harness{
@@ -23,7 +24,7 @@ func TestRecipes(t *testing.T) {
 func TestSharedCases(t *testing.T) {
 	addr := zookeeper.SharedServer(t)
 	storetest.Run(t, func() driver.Backend { return connect(t, addr) })
-	t.Parallel() // only now, because the crowd would starve the other tests of this server
+	t.Parallel() // not earlier, because the contention tests above would starve the other tests on this server
 	storetest.RunWire(t, storetest.Server{
 		Addrs:   []string{addr},
 		Connect: func(t *testing.T, addrs []string) driver.Backend { return connect(t, addrs...) },

@@ -13,8 +13,9 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A copy of a server's data is restored. Its tokens go on from then, so they repeat later
-// ones. The locks of that time are held again, until their sessions end.
+// A server is restored from a backup. Its tokens continue from the time of the backup, so they repeat
+// tokens that were issued later. Locks that were held at that time are held again, until their
+// sessions expire.
 func TestARestoreSetsTokensBack(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartZooKeeper(t, 1, "maxSessionTimeout=600000")[0]
@@ -46,9 +47,9 @@ func TestARestoreSetsTokensBack(t *testing.T) {
 	}
 }
 
-// On an ensemble, tokens can go on rising over a restore, if the epoch is one that no
-// token has ever had. The epoch is the upper half of a token. Each election begins one
-// above the epoch that a majority has accepted.
+// On an ensemble, tokens keep increasing across a restore if the operator sets an epoch higher than
+// that of any earlier token. The epoch is the upper half of a token. Each election starts an epoch one
+// above the one that a majority has accepted.
 func TestAnEpochKeepsTokensRisingOverARestore(t *testing.T) {
 	t.Parallel()
 	servers := ensemble(testserver.StartZooKeeper(t, 2, "syncLimit=600"))
@@ -59,7 +60,7 @@ func TestAnEpochKeepsTokensRisingOverARestore(t *testing.T) {
 			do(s)
 		}
 	}
-	start := func() { // none serves alone
+	start := func() { // in parallel, because no server becomes ready alone
 		done := make(chan struct{})
 		for _, s := range servers {
 			go func() { s.Start(); done <- struct{}{} }()
@@ -71,9 +72,9 @@ func TestAnEpochKeepsTokensRisingOverARestore(t *testing.T) {
 	all((*testserver.ZooKeeper).Kill)
 	backups := make(map[*testserver.ZooKeeper]string)
 	all(func(s *testserver.ZooKeeper) { backups[s] = copies(t, s) })
-	start() // with an epoch of its own, which the copies don't know
+	start() // starts a new epoch, which is not in the backups
 	lifted := a.await(t.Context(), a.mutex("later", long))
-	lifted.Floor = lifted.Grant.Token + 2000<<32 // far ahead of the zxid, as after very many blocks
+	lifted.Floor = lifted.Grant.Token + 2000<<32 // far ahead of the zxid, as after very many token blocks
 	if err := firstAnswer(t, func() error { _, err := a.Renew(t.Context(), lifted); return err }); err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +94,7 @@ func TestAnEpochKeepsTokensRisingOverARestore(t *testing.T) {
 	}
 }
 
-// copies returns a copy of what a server that is down has on its disk.
+// copies backs up the data of a server that is down, and returns the backup's directory.
 func copies(t *testing.T, server *testserver.ZooKeeper) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "backup")
@@ -103,7 +104,7 @@ func copies(t *testing.T, server *testserver.ZooKeeper) string {
 	return dir
 }
 
-// putBack makes a copy what the server has.
+// putBack replaces the server's data with backup.
 func putBack(t *testing.T, server *testserver.ZooKeeper, backup string) {
 	t.Helper()
 	dir := filepath.Join(server.Data, "version-2")

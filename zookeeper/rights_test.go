@@ -22,7 +22,7 @@ import (
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-// with returns a user of a backend with o, whose Root is below that of the test.
+// with returns a user whose backend has the options o. o.Root is relative to the test's root path.
 func with(t *testing.T, addr string, o zookeeper.Options) user {
 	t.Helper()
 	o.TickTime, o.Root, o.SessionTimeout = testserver.ZooKeeperTick, zookeeper.RootOf(t)+o.Root, cmp.Or(o.SessionTimeout, 10*time.Minute)
@@ -36,7 +36,7 @@ func with(t *testing.T, addr string, o zookeeper.Options) user {
 	return u
 }
 
-// Over TLS the servers are known by their names, and the client by its certificate.
+// With TLS, the client verifies the server's name, and the server verifies the client's certificate.
 func TestTLS(t *testing.T) {
 	t.Parallel()
 	certs := testserver.NewCertificates(t)
@@ -44,7 +44,7 @@ func TestTLS(t *testing.T) {
 	byName := "localhost" + strings.TrimPrefix(server.SecureAddr, "127.0.0.1")
 	for _, addr := range []string{server.SecureAddr, byName} {
 		u := with(t, addr, zookeeper.Options{TLS: certs.Client()})
-		if err := u.Release(t.Context(), u.await(t.Context(), u.mutex("k", long))); err != nil { // a busy server takes its time to agree
+		if err := u.Release(t.Context(), u.await(t.Context(), u.mutex("k", long))); err != nil { // await, because the handshake may be slow on a busy server
 			t.Errorf("Release over TLS: %v", err)
 		}
 	}
@@ -76,8 +76,8 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// lock takes key and releases it, as a program would. It fails the test if that goes on until
-// the client gives up.
+// lock acquires and releases key through a pawl.Client, and returns the error. It fails the test if
+// the client is still retrying after two minutes.
 func (u user) lock(key string) error {
 	u.t.Helper()
 	c, err := pawl.New(u.Backend, nil)
@@ -142,8 +142,8 @@ func TestANodeOfAnotherUserHidesNoOther(t *testing.T) {
 	}
 }
 
-// With a user in the URL, the nodes belong to that user. Nobody else can read or delete a
-// claim. Other users may have another root.
+// If the backend has a user, its nodes belong to that user, and no one else can read or delete a
+// claim. Other users can use a different root path.
 func TestOtherUsersCannotReadOrDeleteAUsersLocks(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
@@ -199,16 +199,17 @@ func TestOtherUsersCannotReadOrDeleteAUsersLocks(t *testing.T) {
 		t.Errorf("Renew: %v", err)
 	}
 
-	// Roots are apart.
+	// The same key under another root is a separate lock.
 	other := with(t, addr, zookeeper.Options{Root: "/other", User: "bob", Password: "p"})
 	other.take(other.mutex("k", long))
 }
 
-// The servers shorten the session: the grant tells what is left of the TTL.
+// The server shortens the session timeout, which limits the TTL. The grant must report the shorter
+// TTL.
 func TestTheGrantTellsTheEffectiveTTL(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)
-	before := time.Now() // the backend connects in the background
+	before := time.Now() // taken first, because the backend connects in the background
 	u := with(t, addr, zookeeper.Options{SessionTimeout: 5 * zookeeper.SharedSession})
 	polltest.UntilNil(t, "the client is connected", func() error {
 		_, err := u.Inspect(t.Context(), "k", 1)
@@ -232,8 +233,8 @@ func TestTheGrantTellsTheEffectiveTTL(t *testing.T) {
 	}
 }
 
-// Servers that agree to less than two ticks, as the backend was told how long those
-// are, can keep no claim.
+// If the server's longest session is shorter than two ticks of the configured TickTime, it can't keep
+// any claim.
 func TestASessionThatIsTooShort(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)

@@ -16,7 +16,8 @@ import (
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-// Under each setting of the servers pawl is right, or it grants nothing and names the setting.
+// With each server setting, pawl either works correctly, or grants nothing and names the setting in
+// its error.
 func TestSettings(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
@@ -24,7 +25,7 @@ func TestSettings(t *testing.T) {
 		servers              int
 		refusal              error
 		names                string
-		anonymous            string // the setting that a client without the user is told
+		anonymous            string // the setting that the error names for a client without a user
 	}{
 		{name: "a login is enforced", settings: "enforce.auth.enabled=true enforce.auth.schemes=digest", user: "alice", anonymous: "enforce.auth.enabled"},
 		{name: "only SASL", settings: "sessionRequireClientSASLAuth=true authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider", user: "alice", refusal: fs.ErrPermission, names: "sessionRequireClientSASLAuth"},
@@ -35,7 +36,7 @@ func TestSettings(t *testing.T) {
 		{name: "sessions that stay local", servers: 2, settings: "localSessionsEnabled=true", refusal: driver.ErrUnsupported, names: "localSessionsUpgradingEnabled"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			settings := append(strings.Fields(row.settings), "syncLimit=600", "maxSessionTimeout=600000") // or a pause of 2 s starts an election
+			settings := append(strings.Fields(row.settings), "syncLimit=600", "maxSessionTimeout=600000") // without this syncLimit, a pause of 2 s would cause an election
 			addr := testserver.StartZooKeeper(t, max(row.servers, 1), settings...)[0].Addr
 			if row.anonymous != "" {
 				if err := with(t, addr, zookeeper.Options{}).lock("k"); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), row.anonymous) {

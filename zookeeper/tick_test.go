@@ -9,7 +9,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// The client is told a tick of 100 ms, and the server has one of 3 s.
+// The client is configured with a tick of 100 ms, and the server's tick is 3 s.
 func TestTheServersTickOverridesAShorterConfiguredOne(t *testing.T) {
 	t.Parallel()
 	for name, settings := range map[string][]string{
@@ -25,7 +25,7 @@ func TestTheServersTickOverridesAShorterConfiguredOne(t *testing.T) {
 				t.Errorf("at the first grant: got %v, want %v or more", got, tick)
 			}
 			polltest.Until(t, "the tick is known", func() bool { return r.tick() == tick })
-			time.Sleep(time.Until(connected.Add(tick - time.Second))) // the leader knows of a younger connection at once
+			time.Sleep(time.Until(connected.Add(tick - time.Second))) // the leader knows of a new connection immediately, so let this one age
 			r.cycle(r.claim("k", 1))
 			if got, most := r.limitToSession(driver.Grant{TTL: time.Hour}, time.Now().Add(time.Second)).TTL, r.dialer.sessionTimeout()-tick; got > most {
 				t.Errorf("got a TTL of %v, want %v at most", got, most)

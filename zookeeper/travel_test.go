@@ -11,7 +11,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// ringTimer lets the TTL of the node of c pass, as far as r knows.
+// ringTimer fires the local expiry timer that r has for the node of c, as if its TTL had passed.
 func (r *rig) ringTimer(c driver.Claim) {
 	r.mu.Lock()
 	o := r.own[c.Grant.Ref]
@@ -20,7 +20,8 @@ func (r *rig) ringTimer(c driver.Claim) {
 	r.expireIfDue(o)
 }
 
-// The holder is a third process. Its requests go through r and other, as through two pawl serve.
+// The holder is a third process, whose requests go through r and other, as through two pawl serve
+// instances.
 func TestAClaimMovesSafelyBetweenProcesses(t *testing.T) {
 	runCases(t, map[string]func(t *testing.T, r, other *rig, key string){
 		"Close comes before the answer to a move": func(t *testing.T, r, other *rig, key string) {
@@ -84,7 +85,7 @@ func TestAClaimMovesSafelyBetweenProcesses(t *testing.T) {
 		"a copy that has read before the grant leaves its token": func(t *testing.T, r, other *rig, key string) {
 			c := r.claim(key, 1)
 			first := r.take(c)
-			r.restartExpiry(first.Grant.Ref, r.liveNode(first.Grant.Ref), waiterData(c), nil) // the second half of asks
+			r.restartExpiry(first.Grant.Ref, r.liveNode(first.Grant.Ref), waiterData(c), nil) // the last step of touchWaiter, with data from before the grant
 			if again := r.take(c); again.Grant.Token != first.Grant.Token {
 				t.Errorf("got the token %d, want %d again", again.Grant.Token, first.Grant.Token)
 			}

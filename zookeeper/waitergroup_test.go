@@ -13,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-// A meter counts the requests of a connection: each Write is one.
+// A meter counts the requests on a connection. Each Write is one request.
 type meter struct {
 	net.Conn
 	requests *atomic.Int64
@@ -24,8 +24,8 @@ func (m meter) Write(p []byte) (int, error) {
 	return m.Conn.Write(p)
 }
 
-// Many goroutines want a share of a free key at once: each gets one, and what one
-// costs does not grow with the crowd. The test runs alone, because it would starve the others.
+// Many goroutines concurrently request a share of a free key. Each must get one, and the requests per
+// share must not grow with their number. The test is not parallel, because it would starve the others.
 func TestACrowdSharesAFreeKey(t *testing.T) {
 	addr := zookeeper.SharedServer(t)
 	var requests atomic.Int64
@@ -40,7 +40,7 @@ func TestACrowdSharesAFreeKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	client, err := pawl.New(b, &pawl.Options{TTL: b.Traits().MaxTTL}) // the machine may be busy
+	client, err := pawl.New(b, &pawl.Options{TTL: b.Traits().MaxTTL}) // the longest TTL, because the machine may be busy
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-// setSequence sets the number of the next sequential node below path, with the
-// server down meanwhile.
+// setSequence stops the server, sets the number of the next sequential node below path, and restarts
+// the server.
 func setSequence(t *testing.T, server *testserver.ZooKeeper, path string, n int) {
 	t.Helper()
 	server.Kill()
@@ -30,21 +30,21 @@ func setSequence(t *testing.T, server *testserver.ZooKeeper, path string, n int)
 	server.Start()
 }
 
-// The counter of a key's claims comes to its end, where ZooKeeper 3.8
-// leaves it: from then on all claims have the same number. They hold in order of
-// arrival, one at a time, also the one that another process has taken over.
+// The sequence counter of a key reaches its maximum, where ZooKeeper 3.8 leaves it, so all later
+// claims have the same number. They must still be granted one at a time, in order of arrival, even a
+// claim that another process has taken over.
 func TestClaimsKeepTheirOrderAfterTheSequenceOverflows(t *testing.T) {
 	t.Parallel()
 	testserver.Require(t, "curator", "java", "javac")
 	server := testserver.StartZooKeeper(t, 1, "maxSessionTimeout=600000")[0]
 	raw := rawClient(t, server.Addr)
-	for _, path := range []string{"/pawl", "/pawl/k"} { // a plain node stays while the server is down
+	for _, path := range []string{"/pawl", "/pawl/k"} { // persistent nodes, which survive the restart
 		if _, err := raw.Create(path, nil, 0, zk.WorldACL(zk.PermAll)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	setSequence(t, server, "/pawl/k", math.MaxInt32-1)
-	long := zookeeper.Options{SessionTimeout: 10 * time.Minute} // nobody renews
+	long := zookeeper.Options{SessionTimeout: 10 * time.Minute} // a long session, because the test renews nothing
 	users := []user{with(t, server.Addr, long), with(t, server.Addr, long), with(t, server.Addr, long)}
 	for _, u := range users {
 		polltest.UntilNil(t, "the server is back", func() error {
@@ -73,7 +73,7 @@ func TestClaimsKeepTheirOrderAfterTheSequenceOverflows(t *testing.T) {
 			continue
 		}
 		users[i%2].refuse(line[i])
-		for j := range i { // a claim that asks again has not come to the front
+		for j := range i { // a repeated request must not move a claim forward
 			users[j%2].Acquire(t.Context(), line[j])
 		}
 		holds(0)
@@ -85,7 +85,7 @@ func TestClaimsKeepTheirOrderAfterTheSequenceOverflows(t *testing.T) {
 	for i, c := range line {
 		u := users[i%2]
 		if i%3 == 1 {
-			u = users[2] // the claim goes over to another session
+			u = users[2] // the claim moves to another session
 			if i+1 < n {
 				u.refuse(line[i+1])
 			}

@@ -13,7 +13,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// BenchmarkNextLeader measures how long nobody leads after a clean stop, with one standby.
+// BenchmarkNextLeader measures how long there is no leader after a clean stop, with one standby.
 func BenchmarkNextLeader(b *testing.B) {
 	k := testserver.SharedKubernetes(b)
 	run := func(name string, turn func(*testing.B) time.Duration) {
@@ -31,11 +31,13 @@ func BenchmarkNextLeader(b *testing.B) {
 	}
 	run("pawl", func(b *testing.B) time.Duration { return pawlTurn(b, k.StoreURL()) })
 	run("client-go-releases", func(b *testing.B) time.Duration { return schedulerTurn(b, k, (*testserver.Scheduler).Interrupt) })
-	// By default client-go does not release. kube-scheduler does, unless it is killed.
+	// By default client-go does not release its Lease. kube-scheduler does, so kill it to get that
+	// default.
 	run("client-go-default", func(b *testing.B) time.Duration { return schedulerTurn(b, k, (*testserver.Scheduler).Kill) })
 }
 
-// settle lets the standby begin to wait, and puts the stop anywhere between two of its polls.
+// settle gives the standby time to start waiting. The random part puts the stop anywhere between two
+// of its polls.
 func settle() { time.Sleep(2*time.Second + rand.N(4*time.Second)) }
 
 func pawlTurn(b *testing.B, url string) time.Duration {
@@ -68,12 +70,12 @@ func schedulerTurn(b *testing.B, k *testserver.Kubernetes, stop func(*testserver
 	polltest.Until(b, "the second scheduler leads", standby.Led)
 	var lease struct {
 		Spec struct{ AcquireTime time.Time }
-	} // more exact than a poll
+	} // the Lease's own time is more exact than the test's polling
 	must(b, json.Unmarshal(k.Do("GET", leasePath(ns, "leader"), ""), &lease))
 	return lease.Spec.AcquireTime.Sub(stopped)
 }
 
-// BenchmarkFreeKey locks and unlocks a key that nobody else wants.
+// BenchmarkFreeKey locks and unlocks an uncontended key.
 func BenchmarkFreeKey(b *testing.B) {
 	k := testserver.SharedKubernetes(b)
 	h, requests := k.Client(testserver.KubernetesAdmin), new(atomic.Int64)

@@ -17,12 +17,12 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// through opens url with its connections to addr.
+// through opens url, and sends all its connections to addr.
 func through(t *testing.T, url, addr string) driver.Backend {
 	return dialing(t, url, func() string { return addr })
 }
 
-// dialing opens url, and asks addr where each new connection goes.
+// dialing opens url, and calls addr for the address of each new connection.
 func dialing(t *testing.T, url string, addr func() string) driver.Backend {
 	u, err := storeurl.Parse(url, kubeconfig.Opener())
 	must(t, err)
@@ -34,7 +34,7 @@ func dialing(t *testing.T, url string, addr func() string) driver.Backend {
 	return b
 }
 
-// The suites are not parallel. Each has many requests under way, and they share one server.
+// The suites are not parallel, because each has many requests in flight, and they share one server.
 func TestConformance(t *testing.T) {
 	k := testserver.SharedKubernetes(t)
 	url := k.StoreURL()

@@ -34,7 +34,8 @@ func plugin(script string) string {
 	return fmt.Sprintf(`{"exec":{"apiVersion":"client.authentication.k8s.io/v1","interactiveMode":"Never","command":"sh","args":["-c",%q]}}`, script)
 }
 
-// The server refuses the first token. The request that finds that out must not fail.
+// The server rejects the first bearer token. Once the token has changed, the request that gets the
+// rejection must reload it, and succeed.
 func TestAChangedTokenIsReadAtOnce(t *testing.T) {
 	t.Parallel()
 	k := testserver.SharedKubernetes(t)
@@ -112,7 +113,7 @@ func TestCertificates(t *testing.T) {
 	storetest.Refused(t, b, fs.ErrPermission, `User "locker" cannot get`)
 }
 
-// The first connection stays open and silent, as one to a server that has lost its power does.
+// The first connection stays open and silent, like a connection to a server that has lost power.
 func TestADeadConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
 	k := testserver.SharedKubernetes(t)

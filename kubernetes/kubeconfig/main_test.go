@@ -15,7 +15,7 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// No test may find a cluster of this machine.
+// TestMain hides this machine's Kubernetes configuration, so that no test can reach a real cluster.
 func TestMain(m *testing.M) {
 	os.Setenv("KUBECONFIG", os.DevNull)
 	os.Unsetenv("KUBERNETES_SERVICE_HOST")

@@ -11,7 +11,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// kube-scheduler elects its leader with client-go.
+// kube-scheduler serves as a real program that uses client-go's leader election.
 func TestPawlAndClientGoTakeTurns(t *testing.T) {
 	t.Parallel()
 	k := testserver.SharedKubernetes(t)
@@ -61,12 +61,13 @@ func TestPawlAndClientGoTakeTurns(t *testing.T) {
 	}
 }
 
-// The server's note of each renewal keeps a live leader, and lets a dead one end for a new process.
+// The API server records the time of each renewal. From that time, a new process can tell a live
+// client-go leader from a dead one.
 func TestANewProcessWaitsForClientGoOnlyWhileItLives(t *testing.T) {
 	t.Parallel()
 	k := testserver.SharedKubernetes(t)
 	ns := k.Namespace()
-	k.Do("POST", leasePath(ns, ""), `{"metadata":{"name":"leader"},"spec":{"leaseTransitions":0}}`) // without a field, the server would note no times
+	k.Do("POST", leasePath(ns, ""), `{"metadata":{"name":"leader"},"spec":{"leaseTransitions":0}}`) // the server records no times for a Lease with an empty spec
 	var sent time.Time
 	try := func() error {
 		_, err := admin(t, k, ns).Acquire(t.Context(), mutex("leader"))
@@ -80,7 +81,7 @@ func TestANewProcessWaitsForClientGoOnlyWhileItLives(t *testing.T) {
 		k.Do("PATCH", leasePath(ns, "leader"), `{"spec":{"holderIdentity":"slow","leaseDurationSeconds":2,"renewTime":"`+
 			sent.Add(-time.Hour).UTC().Format("2006-01-02T15:04:05.000000Z")+`"}}`)
 		if try() == nil {
-			return // the test was paused
+			return // the test was paused until the lease expired
 		}
 	}
 	polltest.UntilNil(t, "the end of the dead leader", try)

@@ -26,7 +26,8 @@ import (
 	"github.com/pawlock/pawl/metrics/pawlotel"
 )
 
-// collect sets the global providers, and returns what they have got.
+// collect installs global meter and tracer providers, and returns the reader and exporter that receive
+// their data.
 func collect() (*metric.ManualReader, *tracetest.InMemoryExporter) {
 	reader, spans := metric.NewManualReader(), tracetest.NewInMemoryExporter()
 	otel.SetMeterProvider(metric.NewMeterProvider(metric.WithReader(reader)))
@@ -109,7 +110,7 @@ pawl.lock.waiting report: 0{attempt}
 	})
 }
 
-// recorder returns an Observer, and the names of its functions that were called.
+// recorder returns an Observer, and a map that records the names of its callbacks that were called.
 func recorder() (*pawl.Observer, *sync.Map) {
 	o, heard := new(pawl.Observer), new(sync.Map)
 	for f, v := range reflect.ValueOf(o).Elem().Fields() {
@@ -181,7 +182,7 @@ func TestSpans(t *testing.T) {
 		var got []string
 		for _, s := range exporter.GetSpans() {
 			if s.SpanContext.TraceID() != request.SpanContext().TraceID() {
-				continue // of the first lease
+				continue // a span of the first lease
 			}
 			line := fmt.Sprintf("%s: %v", s.Name, s.EndTime.Sub(s.StartTime).Round(time.Millisecond))
 			if s.Parent.SpanID() == request.SpanContext().SpanID() {

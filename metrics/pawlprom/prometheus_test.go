@@ -40,9 +40,9 @@ func TestAlertRules(t *testing.T) {
 	}
 }
 
-// A real Prometheus scrapes a program that loses a lock. It fires the alert, and has
-// data for each panel of the dashboard. The alerts and the dashboard name all metrics that
-// it has got, and no others.
+// A real Prometheus scrapes a program that loses a lock. It must fire the alert, and have data for
+// each panel of the dashboard. The alerts and the dashboard must use all scraped metrics, and no
+// others.
 func TestALostLockFiresTheAlert(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	m := pawlprom.New(nil)
@@ -89,7 +89,7 @@ func TestALostLockFiresTheAlert(t *testing.T) {
 	}
 }
 
-// query returns how many values expr has that are numbers.
+// query returns how many of the results of expr are numbers, not NaN.
 func query(server *testserver.Prometheus, expr string) (n int, err error) {
 	var data struct {
 		Result []struct{ Value [2]any }
@@ -123,8 +123,7 @@ func firing(t *testing.T, server *testserver.Prometheus) (names []string) {
 	return names
 }
 
-// panels returns the queries of the dashboard by the title of their panel, as Grafana
-// sends them.
+// panels returns the dashboard's queries by panel title, with Grafana's variables substituted.
 func panels(t *testing.T) map[string][]string {
 	t.Helper()
 	var board struct {
@@ -163,7 +162,7 @@ func used(t *testing.T) []string {
 	return metrics(names)
 }
 
-// metrics returns the metrics that have these time series, sorted.
+// metrics returns the sorted names of the metrics to which the time series belong.
 func metrics(series []string) []string {
 	var names []string
 	for _, s := range series {

@@ -27,7 +27,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	os.Setenv("HOME", os.DevNull) // the SDK looks there for cached logins
+	os.Setenv("HOME", os.DevNull) // the SDK would look for cached credentials there
 	os.Exit(testserver.Run(m))
 }
 
@@ -47,7 +47,7 @@ func keysOf(user string) aws.CredentialsProvider {
 	})
 }
 
-// as returns a backend of a user on the server at addr.
+// as returns a backend that connects to the server at addr as user.
 func as(t testing.TB, user, addr, prefix string) driver.Backend {
 	t.Helper()
 	client := awsconfig.Client(aws.Config{Credentials: keysOf(user)})
@@ -63,7 +63,7 @@ func mutex(key string) driver.Claim {
 	return driver.Claim{Key: key, ID: driver.NewIdentity("test").Next(), Weight: 1, Capacity: 1, TTL: time.Hour}
 }
 
-// try acquires key. It asks again if the server was too slow.
+// try tries to acquire key, and retries if the server was too slow.
 func try(t testing.TB, b driver.Backend, key string) (c driver.Claim, err error) {
 	c = mutex(key)
 	err = polltest.Answer(t.Context(), func() error {
@@ -92,7 +92,7 @@ func listed(t *testing.T, b driver.Backend) (keys []string, err error) {
 	return keys, nil
 }
 
-// leastPolicy returns the policy of the store's page, for the bucket of the tests.
+// leastPolicy returns the minimal IAM policy from docs/stores/s3.md, adapted to the tests' bucket.
 func leastPolicy(t testing.TB) string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/stores/s3.md")
@@ -103,19 +103,19 @@ func leastPolicy(t testing.TB) string {
 	return strings.NewReplacer("BUCKET", testserver.MinIOBucket, "PREFIX", "least").Replace(string(block[1]))
 }
 
-// leastUser has only the policy of the page. It may use the prefixes that begin with least/.
+// leastUser returns a user who has only leastPolicy, which allows the prefixes that begin with least/.
 func leastUser(t testing.TB) string {
 	return testserver.Shared(t, "a user of MinIO", func(t testing.TB) string { return testserver.SharedMinIO(t).AddUser(leastPolicy(t)) })
 }
 
-// The two suites and the long list are not parallel. A write costs MinIO much processor time, so on a
-// busy machine the requests of one would wait too long behind those of another.
+// The two suites and the long list test are not parallel. A write costs MinIO a lot of CPU time, so on
+// a busy machine one test's requests would wait too long behind another's.
 func TestConformanceWithTheLeastPolicy(t *testing.T) {
 	shared, least := testserver.SharedMinIO(t), leastUser(t)
 	drivertest.Run(t, drivertest.Harness{
 		New: func(t *testing.T) drivertest.Store {
 			server, user, prefix := shared, least, "least/"+testserver.Unique()
-			if strings.Contains(t.Name(), "/Durability/") { // its checks run in turn
+			if strings.Contains(t.Name(), "/Durability/") { // these checks kill the server, and run one at a time
 				server, user = testserver.StartMinIO(t), testserver.MinIOUser
 			}
 			store := storetest.Proxied(t, server.Addr, func(addr string) driver.Backend { return as(t, user, addr, prefix) })
@@ -158,7 +158,7 @@ func TestEachActionOfThePolicyIsNeededAndNamed(t *testing.T) {
 		harmless := map[bool]string{true: "s3:GetBucketTagging", false: "s3:GetObjectTagging"}[action == "s3:ListBucket"]
 		b := as(t, server.AddUser(strings.Replace(leastPolicy(t), action, harmless, 1)), server.Addr, "least/"+testserver.Unique())
 		_, err := try(t, b, "k")
-		if err == nil { // unlike AWS, MinIO tells everybody that an object is missing
+		if err == nil { // unlike AWS, MinIO reports a missing object even without s3:ListBucket
 			_, err = listed(t, b)
 		}
 		if !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), "allow "+action) {
@@ -170,7 +170,8 @@ func TestEachActionOfThePolicyIsNeededAndNamed(t *testing.T) {
 	storetest.Refused(t, open(t, server.URL("missing")), driver.ErrUnsupported, "no bucket")
 }
 
-// The signature covers the path and the query, so each character must be written as the server expects.
+// The signature covers the path and the query, so each character must be escaped exactly as the server
+// expects.
 func TestOddPrefixesAndKeysOnMinIO(t *testing.T) {
 	t.Parallel()
 	server, top := testserver.SharedMinIO(t), testserver.Unique()
@@ -180,7 +181,7 @@ func TestOddPrefixesAndKeysOnMinIO(t *testing.T) {
 		for _, key := range keys {
 			acquire(t, b, key)
 		}
-		defer func() { // when all have their locks
+		defer func() { // deferred until all prefixes have their locks
 			if got, err := listed(t, b); !slices.Equal(slices.Sorted(slices.Values(got)), keys) {
 				t.Errorf("%q: got %q, %v, want %q", prefix, got, err, keys)
 			}
@@ -209,7 +210,7 @@ func TestListHas2500Keys(t *testing.T) {
 	}
 }
 
-// Object Lock turns versioning on. A deletion then leaves a marker.
+// Object Lock enables versioning, so a deletion leaves a delete marker.
 func TestLocksInABucketWithVersionsAndObjectLock(t *testing.T) {
 	t.Parallel()
 	server, bucket := testserver.SharedMinIO(t), testserver.Unique()
@@ -221,14 +222,16 @@ func TestLocksInABucketWithVersionsAndObjectLock(t *testing.T) {
 		t.Errorf("got %v, want ErrHeld", err)
 	}
 	server.Run("rm", "--recursive", "--force", "minio/"+bucket+"/locks/")
-	// This MinIO takes any If-Match for a deleted object. But only the first writer finds it deleted.
+	// This MinIO version accepts any If-Match for a deleted object, but only the first writer finds the
+	// object deleted.
 	acquire(t, b, "k")
 	if _, err := a.Renew(t.Context(), first); !errors.Is(err, driver.ErrLost) {
 		t.Errorf("the old holder: got %v, want ErrLost", err)
 	}
 }
 
-// MinIO of January 2025 lets a renewal undo a deletion, and later ones don't. Either way one client holds.
+// The MinIO release of January 2025 lets a renewal undo a deletion, and later releases don't. Either
+// way, exactly one client must hold the lock.
 func TestOneClientHoldsAfterADeletion(t *testing.T) {
 	t.Parallel()
 	server, path := testserver.SharedMinIO(t), "locks/"+testserver.Unique()

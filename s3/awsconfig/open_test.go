@@ -87,7 +87,8 @@ func FuzzURL(f *testing.F) {
 	})
 }
 
-// settings gives the AWS tools a home with a configuration file, and variables. It returns the home.
+// settings points the AWS SDK at a new home directory with the configuration file config, and sets the
+// environment variables in env. It returns the directory.
 func settings(t *testing.T, config string, env ...string) string {
 	home := t.TempDir()
 	write(t, filepath.Join(home, "config"), config)
@@ -105,7 +106,7 @@ func write(t *testing.T, name, text string) {
 	}
 }
 
-// This test compares texts, and sends nothing.
+// This test only compares URLs, and sends no request.
 func TestTheBucketIsWhereTheAWSToolsWouldLook(t *testing.T) {
 	const config = `
 [default]
@@ -162,7 +163,8 @@ s3 =
 	}
 }
 
-// onlyFor returns the URL of a server that knows one access key with one session token, as "key token".
+// onlyFor returns the URL of a server that accepts only the credentials in user: an access key and a
+// session token, separated by a space.
 func onlyFor(t *testing.T, user *atomic.Value) string {
 	bucket := new(s3test.Server)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
