@@ -20,8 +20,8 @@ export class Rotation {
   }
 
   /**
-   * Reports whether a rotation may explain error, so that the request should be retried. waitMs is the wait that it
-   * allowed.
+   * Reports whether a rotation may explain error, so that the request should be retried. waitMs is how long the request
+   * was allowed to wait in the server.
    */
   mayExplain(error: unknown, sent: number, waitMs: number, now: number): boolean {
     const final = error instanceof PawlError && !(error instanceof UnavailableError);

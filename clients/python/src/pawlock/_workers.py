@@ -21,7 +21,7 @@ Inbox: TypeAlias = "SimpleQueue[Callable[[], None]]"
 
 # The inboxes of the idle threads. There is no mutex, which a fork could leave locked: pop and popitem are
 # atomic. A forked child has none of these threads, so they are keyed by pid. The fork hook alone is not
-# enough, because uWSGI forks without calling it. It covers a descendant that gets the same pid.
+# enough, because uWSGI forks without calling it. The hook is for a descendant that gets the same pid.
 _idle: dict[int, dict[Inbox, bool]] = {}
 if sys.platform != "win32":
     os.register_at_fork(after_in_child=_idle.clear)
@@ -29,8 +29,8 @@ if sys.platform != "win32":
 
 def start(job: Callable[[], None]) -> None:
     """Run job in a daemon thread. Raise RuntimeError if none can be started."""
-    # Don't reuse threads here. An idle green thread would block all others, and while Python exits, an idle
-    # thread never runs again.
+    # Don't reuse threads in these two cases. An idle green thread would block all others, and while Python
+    # exits, an idle thread never runs again.
     if _native.green() or sys.is_finalizing():
         threading.Thread(target=job, name="pawl request", daemon=True).start()
         return
