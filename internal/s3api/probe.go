@@ -23,19 +23,20 @@ const (
 	// probeRivals limits how often one call restarts because another client has used the same object.
 	probeRivals = 8
 
-	// throttledWrite is less than a write waits if the server takes one in a second.
+	// throttledWrite is a lower bound on how long a write waits on a server that accepts one write a
+	// second.
 	throttledWrite = 500 * time.Millisecond
 )
 
-// A Probe finds out whether a server can keep locks. Some servers take a condition and ignore it,
-// and there every client would get every lock.
+// A Probe finds out whether a server can store locks safely. Some servers accept a conditional write
+// but ignore its condition, and there every client would get every lock.
 //
-// A probe writes an object that is no lock. It then sends two writes whose conditions are false, and
-// reads the object again. Only a clear answer to each request counts.
+// A probe writes an object that is not a lock. It then sends two writes whose conditions are false,
+// and reads the object again. Each request must get a definite response.
 //
-// Each process probes for itself. A result in the bucket could not be trusted, because the server
-// or its proxy can change. The write that must succeed finds a cache, a changed ETag, and servers
-// that want If-Match without quotes.
+// Each process runs its own probe. A result stored in the bucket could not be trusted, because the
+// server or its proxy can change. The first write, which must succeed, detects a cache, an altered
+// ETag, and servers that need If-Match without quotes.
 type Probe struct {
 	bucket    *Bucket
 	passed    atomic.Bool
@@ -50,7 +51,7 @@ type Probe struct {
 	sent  []byte // the content of the probe's last write
 	bare  bool   // the write has been retried with old unquoted
 	busy  int    // how often the server was too busy for a write
-	wrote bool   // until then, a busy server shows no limit on one object
+	wrote bool   // a write has succeeded; before that, a busy response is no sign of a rate limit on one object
 }
 
 // A step sends one of a probe's requests, and returns the next step, or nil after the last.
@@ -104,8 +105,8 @@ func (p *Probe) Run(ctx context.Context) error {
 	return nil
 }
 
-// FoundThrottle reports, once, whether the server was too busy for the writes of the probe again and
-// again. They follow each other at once, so they meet any limit on the writes to one object.
+// FoundThrottle reports, once, whether the server was repeatedly too busy for the probe's writes.
+// Those follow each other immediately, so they hit any rate limit on the writes to one object.
 func (p *Probe) FoundThrottle() bool { return p.throttled.Swap(false) }
 
 var errRival = errors.New("other clients keep changing the objects that pawl uses to test the server")

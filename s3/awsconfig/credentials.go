@@ -22,7 +22,7 @@ import (
 // credentials gets access keys from an AWS SDK provider, and classifies its errors.
 type credentials struct {
 	provider aws.CredentialsProvider
-	source   *credential.Source[aws.Credentials] // in place of provider; nil if that is the caller's, with its own cache
+	source   *credential.Source[aws.Credentials] // used instead of provider; nil if provider is the caller's, which has its own cache
 
 	mu       sync.Mutex
 	worked   bool      // guarded by mu: the provider has returned keys at least once
@@ -64,7 +64,8 @@ func (c *credentials) get(ctx context.Context) (aws.Credentials, error) {
 	return trimmed(keys), nil
 }
 
-// trimmed drops the line end that a file of variables may leave after a key. No key of AWS has one.
+// trimmed removes the line ending that an environment file may leave after a key. No AWS key ends in
+// one.
 func trimmed(keys aws.Credentials) aws.Credentials {
 	for _, s := range []*string{&keys.AccessKeyID, &keys.SecretAccessKey, &keys.SessionToken} {
 		*s = strings.TrimRight(*s, "\r\n")
@@ -72,7 +73,8 @@ func trimmed(keys aws.Credentials) aws.Credentials {
 	return keys
 }
 
-// doubt reports whether there are other keys than those that lack a right.
+// doubt handles keys that were denied a permission. It may refresh them, and reports whether different
+// keys are now available.
 func (c *credentials) doubt(ctx context.Context, denied aws.Credentials) bool {
 	return c.source != nil && c.source.Doubt(ctx, denied)
 }
@@ -92,7 +94,7 @@ func (c *credentials) replace(ctx context.Context, refused aws.Credentials) bool
 	c.mu.Unlock()
 	keys, err := c.get(ctx)
 	if err != nil {
-		return ctx.Err() != nil // if the new keys are late, the next try says so. The refusal would be final
+		return ctx.Err() != nil // if the new keys are only late, the caller must report the timeout, because the rejection would be final
 	}
 	return keys.AccessKeyID != refused.AccessKeyID || keys.SecretAccessKey != refused.SecretAccessKey || keys.SessionToken != refused.SessionToken
 }

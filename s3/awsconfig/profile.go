@@ -21,13 +21,14 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// fetchTime limits one fetch of credentials. The AWS SDK gives a credential_process as long.
+// fetchTime is the timeout of one fetch of credentials. The AWS SDK gives a credential_process the
+// same time.
 const fetchTime = time.Minute
 
 // load reads the settings of the AWS tools.
 func load(ctx context.Context, u *storeurl.URL) (cfg aws.Config, err error) {
 	own := new(process)
-	fips140.WithoutEnforcement(func() { // the name of the file with an SSO login is a SHA-1
+	fips140.WithoutEnforcement(func() { // the SDK uses SHA-1 to name the cache file of an SSO login
 		cfg, err = config.LoadDefaultConfig(ctx, config.WithRegion(u.Get("region")), config.WithDefaultRegion(defaultRegion), config.WithSharedConfigProfile(u.Get("profile")),
 			config.WithAssumeRoleCredentialOptions(func(o *stscreds.AssumeRoleOptions) { o.Client = roleClient{o.Client, own} }))
 	})
@@ -51,7 +52,8 @@ func newSource(u *storeurl.URL, first aws.CredentialsProvider) *credential.Sourc
 		defer cancel()
 		provider := first
 		if !credential.First(ctx) {
-			// A file that is being written may be empty. That is no reason to take the role of the machine.
+			// Don't fall back to the EC2 instance role: a settings file may look empty while it is being
+			// written.
 			if cfg, err := load(ctx, u); err == nil && (isLastResort(first) || !isLastResort(cfg.Credentials)) {
 				provider = cfg.Credentials
 			}
@@ -64,14 +66,15 @@ func newSource(u *storeurl.URL, first aws.CredentialsProvider) *credential.Sourc
 	}, true)
 }
 
-// A process is a credential_process. That of the SDK would prompt in the middle of a job, and read its input.
+// A process runs a credential_process. It replaces the SDK's provider, which would let the command
+// prompt in the middle of a job, and consume the job's standard input.
 type process struct{ command string }
 
 var logins = credential.Logins[aws.Credentials]{Expires: func(keys aws.Credentials) time.Time { return keys.Expires }}
 
 // Retrieve implements aws.CredentialsProvider.
 func (p *process) Retrieve(ctx context.Context) (aws.Credentials, error) {
-	ctx, cancel := context.WithTimeout(ctx, fetchTime) // the cache of a role drops the deadline
+	ctx, cancel := context.WithTimeout(ctx, fetchTime) // the credentials cache of an assumed role drops the caller's deadline
 	defer cancel()
 	shell, err := processcreds.DefaultNewCommandBuilder{Args: []string{p.command}}.NewCommand(ctx)
 	if err != nil {
@@ -82,7 +85,7 @@ func (p *process) Retrieve(ctx context.Context) (aws.Credentials, error) {
 		switch out, err := cmd.Output(); {
 		case err != nil && ctx.Err() != nil:
 			return aws.Credentials{}, errors.New("credential_process did not finish within a minute")
-		case err != nil && !errors.Is(err, exec.ErrWaitDelay): // a browser that it has started may keep the pipe
+		case err != nil && !errors.Is(err, exec.ErrWaitDelay): // ErrWaitDelay is no failure: a browser that the command started may keep the pipe open
 			return aws.Credentials{}, fmt.Errorf("error in credential_process: %w", err)
 		default:
 			return printedKeys(out)
@@ -90,9 +93,9 @@ func (p *process) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	})
 }
 
-// printedKeys reads the output of a credential_process. Its error quotes none of that.
+// printedKeys parses the output of a credential_process. Its error never quotes that output.
 func printedKeys(out []byte) (aws.Credentials, error) {
-	if runtime.GOOS == "windows" { // the echo of cmd.exe prints the backslashes
+	if runtime.GOOS == "windows" { // cmd.exe's echo prints the backslashes of escaped quotes
 		out = bytes.ReplaceAll(out, []byte(`\"`), []byte(`"`))
 	}
 	var r processcreds.CredentialProcessResponse
@@ -105,7 +108,7 @@ func printedKeys(out []byte) (aws.Credentials, error) {
 	}, nil
 }
 
-// inPlaceOf returns p if provider is the credential_process of the SDK, and else provider.
+// inPlaceOf returns p if provider is the SDK's credential_process provider, and otherwise provider.
 func (p *process) inPlaceOf(provider aws.CredentialsProvider) aws.CredentialsProvider {
 	if aws.IsCredentialsProvider(provider, (*processcreds.Provider)(nil)) {
 		return p
@@ -113,7 +116,8 @@ func (p *process) inPlaceOf(provider aws.CredentialsProvider) aws.CredentialsPro
 	return provider
 }
 
-// A roleClient gets a role whose source_profile may have a credential_process.
+// A roleClient assumes a role. If the role's source_profile has a credential_process, it uses process
+// to run it.
 type roleClient struct {
 	next    stscreds.AssumeRoleAPIClient
 	process *process

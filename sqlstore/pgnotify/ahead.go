@@ -12,8 +12,8 @@ import (
 	"github.com/pawlock/pawl/internal/opening"
 )
 
-// keepRefusedLogin is how long a refused login answers for the first requests. After that, the
-// password may be right.
+// keepRefusedLogin is how long new connections fail with the cached error of a rejected login. After
+// that they try again, because the password may be valid by then.
 const keepRefusedLogin = 5 * time.Second
 
 var errOneAddress = errors.New("the URL has one address, so there is nothing to choose")
@@ -24,7 +24,7 @@ type refusedLogin struct {
 	at  time.Time
 }
 
-// connectAhead makes the connection of sqlcheck.WithAhead.
+// connectAhead opens a connection before the first request: see sqlcheck.WithAhead.
 func (h *hosts) connectAhead(ctx context.Context) (sqldriver.Conn, error) {
 	if !h.chooses() {
 		ctx, cancel := context.WithTimeout(ctx, opening.DialTimeout)
@@ -38,13 +38,14 @@ func (h *hosts) connectAhead(ctx context.Context) (sqldriver.Conn, error) {
 	return conn, h.noteRefusedLogin(err)
 }
 
-// noteRefusedLogin keeps err for the next connections if it is a refused login. It returns the error to report.
+// noteRefusedLogin caches err for the next connections if it is a rejected login. It returns the error
+// to report.
 func (h *hosts) noteRefusedLogin(err error) error {
 	a := answer{err: err}
 	if !a.wrongPassword() && !hasCode(err, "28", "3D000", "42501") {
 		return err
 	}
-	// With the timeout of a silent host in the error, a request would try again.
+	// Report only the rejection. If the error included another host's timeout, a request would retry.
 	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok && (a.timedOut() || errors.Is(err, context.DeadlineExceeded)) {
 		err = fmt.Errorf("failed to connect to `%s`: %w", h.login, refusal)
 	}
@@ -52,7 +53,7 @@ func (h *hosts) noteRefusedLogin(err error) error {
 	return err
 }
 
-// recentRefusal returns the noted error, so that the first requests don't send a wrong password
+// recentRefusal returns the cached login error, so that the first requests don't send a wrong password
 // again. Some poolers ban an address for that.
 func (h *hosts) recentRefusal() error {
 	if r := h.refused.Load(); r != nil && time.Since(r.at) < keepRefusedLogin {

@@ -22,7 +22,7 @@ func reloadCredentials(u *storeurl.URL, dsn string) stdlib.OptionOpenDB {
 	ca := opening.NewCAFile(u)
 	return stdlib.OptionBeforeConnect(func(_ context.Context, c *pgx.ConnConfig) (err error) {
 		if ca != nil {
-			c.Config = *c.Config.Copy() // connections share the fallbacks
+			c.Config = *c.Config.Copy() // make a deep copy, because all connections share the fallback configurations
 			c.TLSConfig = ca.Apply(c.TLSConfig)
 			for _, f := range c.Fallbacks {
 				f.TLSConfig = ca.Apply(f.TLSConfig)
@@ -39,7 +39,8 @@ func reloadCredentials(u *storeurl.URL, dsn string) stdlib.OptionOpenDB {
 	})
 }
 
-// withoutMD5 narrows a value of require_auth under GODEBUG=fips140=only, where pgx would panic.
+// withoutMD5 removes md5 from a value of require_auth under GODEBUG=fips140=only, where pgx would
+// panic on using it.
 func withoutMD5(required string) (string, error) {
 	if !fips140.Enforced() {
 		return required, nil

@@ -10,13 +10,13 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// A server is a running PostgreSQL that takes writes. Its address does not identify it, because
-// it may have several names, and poolers in front of it.
+// A server is a running PostgreSQL that accepts writes. Its address does not identify it, because it
+// may have several names, and poolers in front of it.
 //
-// Its standbys share its system identifier, so it is known by the time of its start. The same
-// identifier with a later timeline shows a successor.
+// Its standbys share its system identifier, so it is identified by its start time. The same system
+// identifier with a later timeline marks a successor.
 type server struct {
-	started  string // in microseconds, so no two servers share it; the name of its address if it is not told
+	started  string // the start time, in microseconds, so that it is unique; the address's name if the server does not reveal it
 	system   string // the system identifier from initdb, which a standby shares with its primary; empty if the server does not reveal it
 	timeline string // the WAL timeline as eight hex digits, which a promotion increases; empty if the server does not reveal it
 }

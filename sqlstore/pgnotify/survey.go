@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// survey is the round of the doctor. It compares the servers at all addresses of all hosts, and
-// then chooses as a client would. It also returns the addresses that it could not compare.
+// survey runs a round for pawl doctor. It compares the servers at all addresses of all hosts, and then
+// chooses as a client would. It also returns the addresses that it could not compare.
 func (h *hosts) survey(ctx context.Context) (o outcome, unheard []string) {
-	if deadline, ok := ctx.Deadline(); ok { // the other checks need time too
+	if deadline, ok := ctx.Deadline(); ok { // use only a third of the time, because the doctor's other checks need the rest
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/3)
 		defer cancel()

@@ -18,11 +18,12 @@ const (
 	yieldEvery = 5 * time.Second
 )
 
-// A Head is the first waiter of a semaphore, which has room. The zero value means that there is none.
+// A Head describes a semaphore's first waiter, if it has room. The zero value means that there is
+// none.
 type Head struct {
 	ID        string
 	Weight    int
-	Left, TTL time.Duration // of its place
+	Left, TTL time.Duration // the time until its place in the queue expires, and its TTL
 }
 
 // InOrder implements Policy.

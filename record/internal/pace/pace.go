@@ -1,26 +1,27 @@
-// Package pace advises package record when to ask the store. It decides nothing about who holds: to
-// the store, each advice only makes a request come later, or ask for less.
+// Package pace advises package record on when to send requests to the store. It never decides who
+// holds a lock: its advice only delays a request, or makes it ask for less.
 //
-// It has no clock and does no I/O, so each call is told the time. It never sees a record, only
-// the numbers of a [Key].
+// It reads no clock and does no I/O, so the caller passes the time. It never sees a record, only the
+// summary in a [Key].
 //
-//   - A rest is a moment in each second in which the acquires of a busy key wait: rest.go.
-//   - A backoff is the pause of a request that has lost a swap in a crowd: backoff.go.
+//   - A rest is a part of each second in which the acquires of a busy key wait: rest.go.
+//   - A backoff is the pause of a request that has lost a swap on a crowded key: backoff.go.
 //   - After any other lost swap, and after a release, there may be a short pause: retry.go.
-//   - On a key that takes one write a second, only a few waiters get a place: throttle.go.
+//   - On a key that accepts one write a second, only a few waiters join the queue: throttle.go.
 //   - Shares stop passing a waiter that has room but can't write: order.go.
-//   - A waiter looks at the record at intervals: waiter.go.
+//   - A waiter polls the record at intervals: waiter.go.
 package pace
 
 import "time"
 
 // A Policy advises on one key. One goroutine at a time may use it.
 type Policy interface {
-	// Saw takes the serial of the latest record, which rises by one with each write.
+	// Saw records the serial number of the latest record, which increases by one with each write.
 	Saw(now time.Time, serial uint64)
-	// Swapped takes the outcome of a swap.
+	// Swapped records the outcome of a swap.
 	Swapped(now time.Time, s Swap)
-	// Throttle takes how often the server was too busy for a swap, although it served reads.
+	// Throttle records how often the server was too busy for a swap, although it served reads. won says
+	// whether the swap succeeded in the end.
 	Throttle(now time.Time, answers int, won bool)
 
 	// Before is called before an attempt, and returns one Advice for each request of batch. It
@@ -33,11 +34,13 @@ type Policy interface {
 	InOrder(now time.Time, k Key, h Head) bool
 	// Retry returns the delay before retrying the requests that After did not delay.
 	Retry(now time.Time, f Failure) time.Duration
-	// NextAcquire returns until when acquires leave the record to other clients.
+	// NextAcquire returns the time until which acquires wait, so that other clients can write the
+	// record.
 	NextAcquire() time.Time
-	// Busy reports whether the key is written without a pause, for a client whose load takes trip.
+	// Busy reports whether the key is written almost continuously, as seen by a client whose loads have
+	// the round-trip time trip.
 	Busy(trip time.Duration) bool
-	// Throttled reports whether the server seems to take only one write a second to the key.
+	// Throttled reports whether the server seems to accept only one write a second to the key.
 	Throttled(now time.Time) bool
 }
 
@@ -55,30 +58,30 @@ type policy struct {
 	headSeen     time.Time // when InOrder first got headID
 }
 
-// A Key is how much a key is in demand.
+// A Key summarizes a key's record, and the contention on it.
 type Key struct {
 	Claims, Bytes int
-	Holders       int           // that may renew
-	Others        []Hold        // those of them that are live, and belong to other clients
-	Clock         time.Duration // of the store, since 1970
-	Quiet         time.Duration // since the last write
-	Trip          time.Duration // of the last load
+	Holders       int           // the number of holders that may still renew
+	Others        []Hold        // those holders that have not expired, and belong to other clients
+	Clock         time.Duration // the store's time, as a duration since 1970
+	Quiet         time.Duration // the time since the last write
+	Trip          time.Duration // the round-trip time of the last load
 	Rival         time.Time     // when a load last showed that another client had written the record
 }
 
-// A Hold has the times of one holder.
+// A Hold has one holder's time since its grant, its time until expiry, and its TTL.
 type Hold struct{ Age, Left, TTL time.Duration }
 
-// A Swap is a write that the store has answered.
+// A Swap is a conditional write to which the store has responded.
 type Swap struct {
 	Sent   time.Time
 	Rival  time.Time // as in Key
 	Won    bool
-	Freed  bool   // it has removed the last claim
-	Writes uint64 // of other clients, to which it has lost
+	Freed  bool   // the swap removes the key's last claim
+	Writes uint64 // for a lost swap: how many writes of other clients came first
 }
 
-// A Kind of request decides how long that may wait.
+// A Kind classifies a request. It determines how long the request may be delayed.
 type Kind int
 
 // The kinds of requests.
@@ -89,30 +92,30 @@ const (
 	Staying // the acquire of a waiter in the backlog, which needs no swap
 )
 
-// A Request is a call that waits for its answer.
+// A Request describes a call that is waiting for its result.
 type Request struct {
 	Kind     Kind
 	TTL      time.Duration
 	Came     time.Time
 	Deadline time.Time // zero if it has none
-	Backoffs int       // of its last Advice
+	Backoffs int       // the value of Backoffs in the request's last Advice
 
-	Queue  bool // it wants a place if there is no room
-	Room   bool // the record that the client has would grant it
-	Stored bool // that record has its claim
-	Place  int  // in the queue, and 1 is the next
+	Queue  bool // the claim joins the queue if it can't be granted
+	Room   bool // the claim could be granted, according to the client's cached record
+	Stored bool // that record already has the claim
+	Place  int  // the claim's position in the queue; 1 is next
 }
 
 // isRefusal reports whether r will be refused without a write.
 func (r Request) isRefusal() bool { return r.Kind == Acquire && !r.Queue && !r.Room }
 
-// An Advice is for one request. The zero value lets it go on.
+// An Advice says how to delay or restrict one request. The zero value lets it proceed.
 type Advice struct {
-	Wait      time.Duration // before the request begins again
-	ClaimWait time.Duration // before any request of its claim does
-	OnlyTries bool          // in this attempt it takes no place in the queue
-	OnlyReads bool          // from now on it neither takes nor renews a place
-	Backoffs  int           // how often it has backed off
+	Wait      time.Duration // the delay before the request is retried
+	ClaimWait time.Duration // the delay before any further request of the same claim
+	OnlyTries bool          // in this attempt, the request does not join the queue
+	OnlyReads bool          // from now on, the request neither joins the queue nor renews its place there
+	Backoffs  int           // how often the request has backed off
 }
 
 // Saw implements Policy.

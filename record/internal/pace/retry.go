@@ -10,19 +10,20 @@ const (
 	maxEager = 4
 )
 
-// A Failure is an attempt whose requests have to begin again.
+// A Failure describes an attempt whose requests must be retried.
 type Failure struct {
 	Began  time.Time
-	Count  int  // of such attempts in a row
+	Count  int  // the number of consecutive failed attempts
 	Rival  bool // another client has written since Began
 	Holder bool // one of the requests is OfHolder
 }
 
 // Retry implements Policy.
 //
-// If another client was faster, a holder always begins again at once. Acquires and withdrawals do
-// so maxEager times: if many clients race, each write would cost a request of all of them. Then
-// they pause about as long as the attempt: with growing pauses a client that has lost would go on losing.
+// If another client wrote first, a holder always retries immediately. Acquires and withdrawals do so
+// only maxEager times, because if many clients race, each write would cost one request by every
+// client. After that they pause for about as long as the attempt took. With growing pauses, a client
+// that has lost would keep losing.
 func (p *policy) Retry(now time.Time, f Failure) time.Duration {
 	eager := f.Holder || f.Count <= maxEager || p.starves(now)
 	racesAgain := f.Rival && eager
