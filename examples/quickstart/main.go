@@ -83,7 +83,7 @@ func takeTurn(ctx context.Context, dir string) (token pawl.Token, err error) {
 	err = client.Mutex("report").Do(ctx, func(ctx context.Context, lease *pawl.Lease) error {
 		token = lease.Token()
 		fmt.Printf("  process %d holds the lock, and writes with token %d\n", os.Getpid(), token.Number)
-		return writeReport(ctx, dir, token) // ctx ends if the lock is lost
+		return writeReport(ctx, dir, token) // ctx is cancelled if the lock is lost
 	})
 	return token, err
 }

@@ -25,7 +25,7 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// lockName is the name that certmagic gives to the lock of a certificate.
+// lockName is certmagic's name for the lock on the certificate of example.com.
 const lockName = "issue_cert_example.com"
 
 func TestOneOfThreeServersOrdersACertificate(t *testing.T) {
@@ -51,14 +51,14 @@ func TestOneOfThreeServersOrdersACertificate(t *testing.T) {
 	}
 }
 
-// childEnv has the address of the Redis server for the process that dies.
+// childEnv passes the Redis server's address to the child process that gets killed.
 const childEnv = "PAWL_TEST_CERTMAGIC_CHILD"
 
 func TestAServerThatDiesFreesItsLock(t *testing.T) {
 	ca := newAuthority(t)
 	if addr := os.Getenv(childEnv); addr != "" {
 		r := newReplica(t, addr, pawl.Options{TTL: time.Hour, Label: "dies"})
-		t.Fatal(obtain(t.Context(), r, ".", ca)) // the authority never answers
+		t.Fatal(obtain(t.Context(), r, ".", ca)) // blocks, because the authority never responds
 	}
 	dir, r := t.TempDir(), startReplicas(t)[0]
 	child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
@@ -73,7 +73,7 @@ func TestAServerThatDiesFreesItsLock(t *testing.T) {
 		return err == nil && len(state.Holders) == 1 && state.Holders[0].Label == "dies"
 	})
 	child.Process.Kill()
-	child.Wait() // it renews no more
+	child.Wait() // now its renewals have stopped
 	storetest.Shorten(t, r.backend, "certmagic/"+lockName, "dies", 100*time.Millisecond)
 	close(ca.open)
 	if err := obtain(t.Context(), r, dir, ca); err != nil {
@@ -81,8 +81,9 @@ func TestAServerThatDiesFreesItsLock(t *testing.T) {
 	}
 }
 
-// certmagic tries for a month to get a certificate. An attempt ends at once if the lock
-// can't be renewed. So after a loss no attempt would succeed, if the lock did not come back.
+// certmagic retries for a month to get a certificate, and an attempt fails immediately if the lock
+// can't be renewed. RenewLockLease must therefore reacquire a lost lock, or no later attempt would
+// succeed.
 func TestALostLockComesBackForTheNextAttempt(t *testing.T) {
 	replicas := startReplicas(t)
 	first, second := certmagiclock.New(nil, replicas[0].Client), certmagiclock.New(nil, replicas[1].Client)
@@ -120,11 +121,11 @@ func TestALostLockComesBackForTheNextAttempt(t *testing.T) {
 	try(first, true, "after the Unlock")
 }
 
-// An authority is an issuer of certificates that signs them by itself.
+// An authority is a fake certificate issuer that signs certificates locally.
 type authority struct {
 	key     *ecdsa.PrivateKey
 	ordered chan struct{} // receives each order
-	open    chan struct{} // orders are answered when it is closed
+	open    chan struct{} // orders block until it is closed
 }
 
 func newAuthority(t *testing.T) *authority {

@@ -14,14 +14,14 @@ import (
 	"github.com/pawlock/pawl/redis/goredis"
 )
 
-// patience bounds what must happen some time. It says nothing about speed.
+// patience is the timeout for events that must happen eventually. It is not a performance requirement.
 const patience = time.Minute
 
-// A replica is one machine of several that do the same work.
+// A replica is one of several machines that do the same work.
 type replica struct {
 	*pawl.Client
 	backend  driver.Backend
-	addr     string        // of the Redis server
+	addr     string        // the Redis server's address
 	released chan struct{} // receives each release
 	lost     chan struct{} // receives each loss
 }
@@ -41,7 +41,7 @@ func newReplica(t *testing.T, addr string, opts pawl.Options) *replica {
 	rdb := redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: patience})
 	t.Cleanup(func() { rdb.Close() })
 	r := &replica{backend: goredis.New(rdb), addr: addr, released: make(chan struct{}, 100), lost: make(chan struct{}, 100)}
-	opts.RenewEvery = 100 * time.Millisecond // to hear soon of a request or a loss
+	opts.RenewEvery = 100 * time.Millisecond // to detect a release request or a loss quickly
 	opts.Observer = &pawl.Observer{
 		Released: func(*pawl.Lease, time.Duration, error) { r.released <- struct{}{} },
 		Lost:     func(*pawl.Lease, *pawl.LostError) { r.lost <- struct{}{} },
@@ -54,7 +54,7 @@ func newReplica(t *testing.T, addr string, opts pawl.Options) *replica {
 	return r
 }
 
-// takeAway takes key from its holder by force.
+// takeAway force-releases key.
 func (r *replica) takeAway(t *testing.T, key string) {
 	t.Helper()
 	state, err := r.Inspect(t.Context(), key)
@@ -81,7 +81,7 @@ func receive[T any](t *testing.T, c <-chan T, what string) T {
 	}
 }
 
-// cause waits until ctx ends, and returns why.
+// cause waits until ctx is done, and returns its cause.
 func cause(t *testing.T, ctx context.Context) error {
 	t.Helper()
 	receive(t, ctx.Done(), "the end of the context")

@@ -56,8 +56,8 @@ func TestAnUploadEndsWithItsLock(t *testing.T) {
 	}
 }
 
-// Two requests wait for the same upload. When the first of them has the lock, nobody has
-// asked it for the lock yet.
+// Two requests wait for the same upload. When the first gets the lock, the second must ask this new
+// holder to release it, because its earlier release request went to the previous holder.
 func TestEachHolderOfAnUploadIsAskedForIt(t *testing.T) {
 	replicas := startReplicas(t)
 	type holder struct {
@@ -129,8 +129,8 @@ func serveUploads(t *testing.T, dir string, r *replica) string {
 	return server.URL + "/files/"
 }
 
-// sendHalf sends 5 of 10 bytes to an upload, and then nothing until body is closed. It
-// returns when the server has written them to file. ended receives the response.
+// sendHalf sends 5 of an upload's 10 bytes, and then stalls until body is closed. It returns when the
+// server has written those bytes to file. The channel ended receives the response body.
 func sendHalf(t *testing.T, url, file string) (body io.Closer, ended <-chan string) {
 	t.Helper()
 	read, write := io.Pipe()
@@ -150,7 +150,7 @@ func sendHalf(t *testing.T, url, file string) (body io.Closer, ended <-chan stri
 	return write, response
 }
 
-// request sends a request of the tus protocol.
+// request sends a tus protocol request.
 func request(t *testing.T, method, url string, body io.Reader, header ...string) *http.Response {
 	r, err := http.NewRequestWithContext(t.Context(), method, url, body)
 	if err != nil {

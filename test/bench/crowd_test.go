@@ -14,10 +14,10 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A share is what one process had of a crowd's locks.
+// A share is one process's result in a contention benchmark.
 type share struct {
 	Key   string
-	Locks []float64 // of each goroutine
+	Locks []float64 // the number of locks of each goroutine
 	Waits []time.Duration
 	Holds []section
 }
@@ -28,7 +28,7 @@ type section struct {
 	From, To  time.Time
 }
 
-// rush lets n goroutines want one key for a period.
+// rush makes n goroutines compete for one key for one period.
 func rush(t testing.TB, g *guard, p *peer, key string, n int, inside time.Duration) share {
 	ctx, cancel := context.WithTimeout(t.Context(), *period)
 	defer cancel()
@@ -40,11 +40,11 @@ func rush(t testing.TB, g *guard, p *peer, key string, n int, inside time.Durati
 			for ctx.Err() == nil {
 				asked := time.Now()
 				unlock, token, err := p.lock(ctx, key)
-				waits[i] = append(waits[i], time.Since(asked)) // count a wait that has not ended, too
+				waits[i] = append(waits[i], time.Since(asked)) // also count a wait that was cut short
 				if err != nil {
 					return
 				}
-				if ctx.Err() != nil { // not every library can stop waiting
+				if ctx.Err() != nil { // some libraries ignore cancellation
 					unlock(context.WithoutCancel(ctx))
 					return
 				}
@@ -66,8 +66,9 @@ func rush(t testing.TB, g *guard, p *peer, key string, n int, inside time.Durati
 	return share{key, locks, slices.Concat(waits...), slices.Concat(holds...)}
 }
 
-// crowded lets so many goroutines of so many processes want one key for the given time
-// each. One process is this one.
+// crowded measures contention on one key, with the given number of processes and of goroutines in
+// each. Every hold lasts for the duration inside. If processes is 1, the goroutines run in this
+// process.
 func (r *report) crowded(server *testserver.Redis, processes, goroutines int, inside time.Duration, peers ...*peer) {
 	title := fmt.Sprintf("%d × %d: processes, and goroutines of each, that want one key", processes, goroutines)
 	if inside > 0 {
@@ -114,17 +115,18 @@ func (r *report) crowded(server *testserver.Redis, processes, goroutines int, in
 	}
 }
 
-// A turnout is what came of a crowd.
+// A turnout is the result of one contention run.
 type turnout struct {
-	rate      float64 // locks a second
-	handOvers float64 // a second: locks of which the one before was another goroutine's
-	used      float64 // part of the time that somebody was in the critical section
-	jain      float64 // how equal the shares of the goroutines are: 1 is all equal
-	commands  float64 // of the server, for one lock
+	rate      float64 // locks per second
+	handOvers float64 // locks per second whose previous holder was another goroutine
+	used      float64 // the fraction of the time that somebody was in the critical section
+	jain      float64 // Jain's fairness index of the goroutines: 1 if all got equally many locks
+	commands  float64 // server commands per lock
 	waits     []time.Duration
 }
 
-// count fails the test if two goroutines held the same key at once, in whichever processes.
+// count combines the shares into a turnout. It fails the test if two goroutines, in any processes,
+// held the same key at the same time.
 func (r *report) count(p *peer, shares []share, commands float64) (t turnout) {
 	type entry struct {
 		key     string
@@ -159,7 +161,7 @@ func (r *report) count(p *peer, shares []share, commands float64) (t turnout) {
 	return t
 }
 
-// A tattler counts failures in place of its test.
+// A tattler is a testing.TB that counts failures instead of failing the test.
 type tattler struct {
 	testing.TB
 	failures int
@@ -197,7 +199,8 @@ func sum(x []float64) (s float64) {
 
 var commandCalls = regexp.MustCompile(`cmdstat_(\w+):calls=(\d+)`)
 
-// commands counts what a server has done for clients, also within scripts.
+// commands returns how many commands the server has executed, including those inside scripts. It
+// ignores HELLO, INFO and PING.
 func commands(server *testserver.Redis) (n float64) {
 	for _, m := range commandCalls.FindAllStringSubmatch(server.Do("INFO", "commandstats").(string), -1) {
 		if calls, _ := strconv.ParseFloat(m[2], 64); !slices.Contains([]string{"hello", "info", "ping"}, m[1]) {

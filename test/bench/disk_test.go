@@ -10,8 +10,8 @@ import (
 	"github.com/pawlock/pawl/sqlstore"
 )
 
-// These servers flush each write before they answer. Their files are in the directory for
-// temporary files, so TMPDIR chooses the disk.
+// These servers flush each write to disk before they respond. Their files are in the temporary
+// directory, so TMPDIR selects the disk.
 
 func startEtcdOnDisk(t testing.TB) []string {
 	return []string{testserver.StartEtcd(t, testserver.EtcdOptions{Current: true, Args: []string{"--data-dir", t.TempDir()}})[0].Addr}
@@ -34,7 +34,8 @@ func startMySQLOnDisk(t testing.TB) []string {
 	return withTables(t, mysql, sqlstore.MySQL, testserver.StartMySQL(testserver.OnDisk{TB: t}, "--innodb-flush-log-at-trx-commit=1").Addr)
 }
 
-// TestDisk tells what a flush costs on that disk. It overwrites a file, as the servers do with their logs.
+// TestDisk measures the latency of an fsync on that disk. It overwrites an existing file, as the
+// servers do with their logs.
 func TestDisk(t *testing.T) {
 	const page = 4096
 	f, err := os.Create(filepath.Join(t.TempDir(), "log"))

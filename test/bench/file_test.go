@@ -18,7 +18,7 @@ func newPawlOnFiles(t testing.TB, dirs []string) *peer {
 	return newPawlOn(t, b)
 }
 
-// newFlock opens a file and locks it. It writes nothing.
+// newFlock returns a peer that only opens a file and locks it with flock(2), without writing.
 func newFlock(_ testing.TB, dirs []string) *peer {
 	return &peer{name: "flock", lock: func(_ context.Context, key string) (func(context.Context) error, uint64, error) {
 		f, err := os.OpenFile(filepath.Join(dirs[0], key), os.O_CREATE|os.O_RDONLY, 0o600)

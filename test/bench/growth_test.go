@@ -20,9 +20,9 @@ import (
 
 var plotted = flag.String("plot", "", "the file that TestGrowth draws, up to 10 000 waiters, a million keys and 64 processes; if empty it stops at a hundred, a thousand and four")
 
-// TestGrowth tells what an acquisition costs the more there is of waiters, keys and
-// processes. Requests and commands are counted, and don't depend on what else the
-// machine does: they must not grow.
+// TestGrowth measures how the cost of an acquisition scales with the number of waiters, keys and
+// processes. The counts of requests and commands must not grow. Unlike timings, they don't depend on
+// the machine's load.
 func TestGrowth(t *testing.T) {
 	goredis.SetLogger(quiet{})
 	waiters, keys, processes := []int{1, 10, 100}, []int{1, 100, 1000}, []int{1, 4, 8}
@@ -41,14 +41,14 @@ func TestGrowth(t *testing.T) {
 	}
 }
 
-// A tally is what a server and this process have done so far.
+// A tally is the cumulative work of a server and of this process.
 type tally struct {
-	requests, commands float64 // scripts that clients have sent, and commands that these have called
+	requests, commands float64 // scripts that clients sent, and commands that those scripts called
 	server, client     time.Duration
 }
 
-// onlyRequested are commands that no script of an acquisition calls. Those with a
-// subcommand are not counted in the first place.
+// onlyRequested lists the commands that the scripts of an acquisition never call. Commands with a
+// subcommand are not listed, because they are never counted.
 var onlyRequested = []string{"evalsha", "eval", "hello", "ping", "info", "subscribe", "zcard", "dbsize"}
 
 func (s *servers) tally() tally {
@@ -64,13 +64,13 @@ func (s *servers) tally() tally {
 	return c
 }
 
-// since returns what one of n acquisitions has cost since before.
+// since returns the average cost of the n acquisitions since before.
 func (c tally) since(before tally, n float64) tally {
 	d := c.less(before, 1)
 	return tally{d.requests / n, d.commands / n, time.Duration(float64(d.server) / n), time.Duration(float64(d.client) / n)}
 }
 
-// less returns c without so many times d.
+// less returns c - times*d.
 func (c tally) less(d tally, times float64) tally {
 	return tally{
 		c.requests - times*d.requests, c.commands - times*d.commands,
@@ -78,18 +78,19 @@ func (c tally) less(d tally, times float64) tally {
 	}
 }
 
-// flat fails the test if what is counted of an acquisition has grown between the
-// first and the last of costs by more than a tenth.
+// flat fails the test if the requests or commands per acquisition grow by more than 10% from the first
+// to the last of costs.
 func (r *report) flat(what string, costs []tally) {
 	r.t.Helper()
 	few, many := costs[0], costs[len(costs)-1]
-	if *plotted != "" && (many.requests > 1.1*few.requests || many.commands > 1.1*few.commands) { // a short run is no measurement
+	if *plotted != "" && (many.requests > 1.1*few.requests || many.commands > 1.1*few.commands) { // a short run is too imprecise
 		r.t.Errorf("%s: an acquisition takes %.2f requests and %.1f commands at first, and %.2f and %.1f in the end: it must not grow",
 			what, few.requests, few.commands, many.requests, many.commands)
 	}
 }
 
-// growKeys locks and unlocks a few keys while others hold so many.
+// growKeys measures locking and unlocking a few keys while other keys are held. sizes are the numbers
+// of held keys.
 func (r *report) growKeys(sizes []int) panel {
 	table := r.table("Lock and unlock while so many other keys are held", "keys", "requests", "commands in them", "server", "client", "memory of the server")
 	s := newServers(r.t, 1)
@@ -99,7 +100,7 @@ func (r *report) growKeys(sizes []int) panel {
 	for _, n := range sizes {
 		r.hold(s.all[0], held, n)
 		held = n
-		if got := s.all[0].Do("DBSIZE").(int64); got < int64(2*n) { // the lock and its fence
+		if got := s.all[0].Do("DBSIZE").(int64); got < int64(2*n) { // each lock has a lock key and a fence key
 			r.t.Fatalf("the server has %d keys while %d locks are held", got, n)
 		}
 		warm(r.t, p, r.guard, 100)
@@ -118,8 +119,8 @@ func (r *report) growKeys(sizes []int) panel {
 	return panel{"keys that others hold", sizes, []series{{"", costs}}}
 }
 
-// hold takes the keys between two numbers for an hour. It makes no leases, because those
-// do not concern the server.
+// hold acquires the keys numbered from from up to to, for an hour. It calls the backend directly,
+// because leases make no difference to the server.
 func (r *report) hold(server *testserver.Redis, from, to int) {
 	b := adapter.New(clients(r.t, []string{server.Addr}, true)[0])
 	defer b.Close()
@@ -140,7 +141,8 @@ func (r *report) hold(server *testserver.Redis, from, to int) {
 	all.Wait()
 }
 
-// growProcesses lets so many processes want one key, and then each a key of its own.
+// growProcesses measures each number of processes in sizes twice: competing for one key, and with one
+// key each.
 func (r *report) growProcesses(sizes []int) panel {
 	table := r.table("So many processes, each with one goroutine", "processes", "want", "locks a second", "Jain", "requests", "commands in them", "server")
 	s := newServers(r.t, 1)
@@ -152,7 +154,7 @@ func (r *report) growProcesses(sizes []int) panel {
 			own[i] = fmt.Sprint("own", i)
 		}
 		measure := func(want string, keys []string) tally {
-			// How they come and go is left out.
+			// Measure only the middle of the period, to exclude start-up and shutdown.
 			var before, after tally
 			var from, to time.Time
 			shares := r.processes(p.name, s.addrs(), keys, 1, 0, func() {
@@ -176,7 +178,7 @@ func (r *report) growProcesses(sizes []int) panel {
 		shared = append(shared, measure("one key", one))
 		apart = append(apart, measure("a key each", own))
 	}
-	shared = shared[1:] // one alone does not wait
+	shared = shared[1:] // a single process never waits
 	r.flat("processes that want one key", shared)
 	r.flat("processes with a key each", apart)
 	return panel{"processes", sizes, []series{{"one key", shared}, {"a key each", apart}}}

@@ -14,7 +14,7 @@ import (
 	"github.com/pawlock/pawl/serve"
 )
 
-// startHTTP returns the address of an HTTP server, and that of the Redis beside it.
+// startHTTP starts pawl's HTTP server on a Redis server, and returns both addresses in that order.
 func startHTTP(t testing.TB) []string {
 	redis := newServers(t, 1).addrs()
 	b := goredis.New(clients(t, redis, false)[0])
@@ -40,7 +40,7 @@ func httpClient(t testing.TB) *http.Client {
 func newPawlOverHTTP(t testing.TB, addrs []string) *peer {
 	client := httpClient(t)
 	post := func(ctx context.Context, path string, request map[string]any, answer any) error {
-		body, _ := json.Marshal(request) // strings and numbers
+		body, _ := json.Marshal(request) // can't fail for strings and numbers
 		req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addrs[0]+path, bytes.NewReader(body))
 		if err != nil {
 			return err

@@ -18,7 +18,8 @@ import (
 	"github.com/pawlock/pawl/redis/rueidis"
 )
 
-// What needs a process of its own has this test binary run again, with these flags.
+// A benchmark that needs a separate process, called a member, reruns this test binary with these
+// flags.
 var (
 	member  = flag.String("member", "", "be a member: the name of a maker")
 	addr    = flag.String("addr", "", "the servers of a member, with commas between them")
@@ -28,7 +29,7 @@ var (
 	pawlTTL = flag.Duration("ttl", ttl, "the TTL of pawl's locks")
 )
 
-// makers set up each lock on its servers.
+// makers maps the name of each lock implementation to its constructor.
 var makers = map[string]func(t testing.TB, addrs []string) *peer{
 	"pawl":      newPawlOnOne,
 	"redsync":   func(t testing.TB, a []string) *peer { return newRedsync(t, a, "redsync", true) },
@@ -73,7 +74,8 @@ var makers = map[string]func(t testing.TB, addrs []string) *peer{
 	"pawl on Redis":  func(t testing.TB, a []string) *peer { return newPawlOnOne(t, a[1:]) },
 }
 
-// memberCommand runs test in another process, for a lock of makers.
+// memberCommand returns a command that runs test in another process, with the lock implementation that
+// maker names.
 func memberCommand(t testing.TB, test, maker string, addrs []string, flags ...string) *exec.Cmd {
 	flags = append(flags, "-test.run=^"+test+"$", "-member="+maker, "-addr="+strings.Join(addrs, ","))
 	cmd := exec.CommandContext(t.Context(), os.Args[0], flags...)
@@ -81,20 +83,20 @@ func memberCommand(t testing.TB, test, maker string, addrs []string, flags ...st
 	return cmd
 }
 
-// memberPeer returns the lock that memberCommand has named.
+// memberPeer returns the lock implementation that memberCommand selected for this process.
 func memberPeer(t *testing.T) *peer {
 	if *member == "" {
 		t.Skip("other tests run it, in a process of its own")
 	}
 	p := makers[*member](t, strings.Split(*addr, ","))
-	if _, _, err := p.cycle(newGuard(t), fmt.Sprint("warm", os.Getpid())); err != nil { // a first request costs more
+	if _, _, err := p.cycle(newGuard(t), fmt.Sprint("warm", os.Getpid())); err != nil { // warm up, because the first request is slower
 		t.Fatal(err)
 	}
 	return p
 }
 
-// TestMember is one process of a crowd. It prints a line when it is ready, and begins at the
-// end of its input.
+// TestMember is one process in a contention benchmark. It prints a line when it is ready, and starts
+// when its standard input is closed.
 func TestMember(t *testing.T) {
 	p := memberPeer(t)
 	fmt.Println("ready")
@@ -106,8 +108,8 @@ func TestMember(t *testing.T) {
 	}
 }
 
-// processes lets as many processes as there are keys want one each, and calls meanwhile
-// when they begin.
+// processes starts one process for each element of keys, which repeatedly locks that key. It calls
+// meanwhile as soon as they have started, and returns their results.
 func (r *report) processes(maker string, addrs, keys []string, goroutines int, inside time.Duration, meanwhile func()) []share {
 	input, begin, err := os.Pipe()
 	if err != nil {
@@ -130,7 +132,7 @@ func (r *report) processes(maker string, addrs, keys []string, goroutines int, i
 		ready.Add(1)
 		all.Go(func() {
 			lines := bufio.NewReader(stdout)
-			first, _ := lines.ReadString('\n') // Wait tells of a process that ended early
+			first, _ := lines.ReadString('\n') // cmd.Wait reports a process that exited early
 			ready.Done()
 			result, _ := lines.ReadBytes('\n')
 			rest, _ := io.ReadAll(lines)

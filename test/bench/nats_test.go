@@ -28,7 +28,8 @@ func newPawlOnNATS(t testing.TB, addrs []string) *peer {
 	return newPawlOn(t, nats.New(natsConn(t, addrs), nil))
 }
 
-// newNATSKey creates and deletes a key in a bucket with a TTL. It asks again after 5 ms.
+// newNATSKey returns a peer that locks by creating a key in a bucket with a TTL, and unlocks by
+// deleting it. It polls every 5 ms.
 func newNATSKey(t testing.TB, addrs []string) *peer {
 	js, err := jetstream.New(natsConn(t, addrs))
 	if err != nil {

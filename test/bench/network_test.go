@@ -14,10 +14,10 @@ import (
 
 var delay = flag.Duration("delay", time.Millisecond, "how late each request of TestEveryStore and TestMulti reaches a distant server")
 
-// contenders is how many goroutines a process has, if it has many.
+// contenders is the number of goroutines per process in the concurrent workloads.
 const contenders = 64
 
-// A workload is who wants which keys.
+// A workload says how many processes and goroutines lock, and whether they all use one key.
 type workload struct {
 	name                  string
 	processes, goroutines int
@@ -33,20 +33,20 @@ var (
 	processes64 = workload{"64 processes, one key", 64, 1, true}
 )
 
-// A match is a workload, and the maker of the lock that pawl is compared with.
+// A match is a workload, and the name in makers of the lock that pawl is compared with.
 type match struct {
 	workload
 	peer string
 }
 
-// A store is servers, and what is measured on them.
+// A store says how to start a store's servers, and what to measure on them.
 type store struct {
 	name    string
 	start   func(testing.TB) (addrs []string)
 	durable func(testing.TB) (addrs []string) // starts servers that flush each write to a disk; may be nil
 	local   bool                              // its address is a path
 	fewKeys bool                              // TestMemory would take too long
-	pawl    string                            // a maker
+	pawl    string                            // the name of pawl's backend in makers
 	matches []match
 }
 
@@ -99,8 +99,8 @@ func zooKeeperWith(t testing.TB, settings ...string) []string {
 	return []string{testserver.StartZooKeeper(t, 1, append(settings, fmt.Sprint("maxSessionTimeout=", 2*longTTL.Milliseconds()))...)[0].Addr}
 }
 
-// TestEveryStore compares pawl with a peer on each store: on loopback, over a network, and with a
-// disk too. Its subtests are STORE/COLUMN/CASE.
+// TestEveryStore compares pawl with a peer on each store: over loopback, with network latency, and
+// with both latency and disk flushes. Its subtests are STORE/COLUMN/CASE.
 func TestEveryStore(t *testing.T) {
 	table := newReport(t, "Every store").table("pawl's rate as a multiple of the peer's, and a second",
 		"store", "case", "peer", "loopback", fmt.Sprint(*delay, " of delay"), "delay and disk")
@@ -132,7 +132,7 @@ func TestEveryStore(t *testing.T) {
 	}
 }
 
-// delayed returns addresses at which each request reaches its server late.
+// delayed returns the addresses of proxies that delay each request to the servers at addrs.
 func delayed(t testing.TB, addrs []string) (far []string) {
 	for _, addr := range addrs {
 		proxy := testserver.StartProxy(t, addr)
@@ -142,14 +142,15 @@ func delayed(t testing.TB, addrs []string) (far []string) {
 	return far
 }
 
-// compare lets pawl and the peer take turns, and returns the median of the ratios and of pawl's rates.
+// compare runs pawl and the peer alternately. It returns a table cell with the median ratio of their
+// rates, and pawl's median rate.
 func (m match) compare(t testing.TB, pawl string, addrs []string) string {
 	turns := [2]func() float64{m.turn(t, pawl, addrs), m.turn(t, m.peer, addrs)}
 	var ratios, ours []float64
 	for round := range *rounds {
 		var rates [2]float64
 		for i := range turns {
-			i = (i + round) % len(turns) // none is always the first
+			i = (i + round) % len(turns) // rotate the order in each round
 			rates[i] = turns[i]()
 		}
 		ratios, ours = append(ratios, rates[0]/rates[1]), append(ours, rates[0])
@@ -157,8 +158,8 @@ func (m match) compare(t testing.TB, pawl string, addrs []string) string {
 	return fmt.Sprintf("%.2f (%.0f)", median(ratios), median(ours))
 }
 
-// turn returns a function that runs the workload for a period on new keys. Its result is the
-// locks a second or, on one key, the hand-overs.
+// turn returns a function that runs the workload for one period on new keys. That function returns the
+// locks per second or, for a workload on one key, the hand-overs per second.
 func (w workload) turn(t testing.TB, maker string, addrs []string) func() float64 {
 	r, p := &report{t: t, guard: newGuard(t)}, makers[maker](t, addrs)
 	if w == newKeys {
@@ -167,7 +168,7 @@ func (w workload) turn(t testing.TB, maker string, addrs []string) func() float6
 			unlock, _, err := lock(ctx, "order/"+rand.Text())
 			return unlock, 0, err // tokens of different keys have no order
 		}
-		for range 100 { // pawl's first keys cost less
+		for range 100 { // warm up, because pawl's first keys are cheaper than later ones
 			warm(t, p, r.guard, 1)
 		}
 	}

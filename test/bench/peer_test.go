@@ -19,29 +19,29 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// ttl is how long all peers have their locks kept.
+// ttl is the TTL of every peer's locks.
 const ttl = pawl.DefaultTTL
 
-// A peer is a lock library, set up on servers.
+// A peer is a lock library that is connected to its servers.
 type peer struct {
 	name  string
-	keys  string   // pattern of the keys that are its locks
-	takes []string // commands that it acquires with
+	keys  string   // the pattern that matches the Redis keys of its locks
+	takes []string // the Redis commands that it sends to acquire
 
 	backend driver.Backend // of pawl; nil for other libraries
 
-	// lock takes key, waiting for it, and returns how to let it go. The token is
-	// 0 if the library has none.
+	// lock waits for key, and returns a function that releases it. The token is 0 if the library has no
+	// fencing tokens.
 	lock func(ctx context.Context, key string) (unlock func(context.Context) error, token uint64, err error)
 }
 
-// quiet keeps go-redis from telling of every dial to a server that is dead.
+// quiet is a logger that keeps go-redis from logging every failed dial to a dead server.
 type quiet struct{}
 
-// Printf implements the logger of go-redis.
+// Printf implements go-redis's logger interface.
 func (quiet) Printf(context.Context, string, ...any) {}
 
-// clients returns a client of go-redis for each server, closed with the test.
+// clients returns a go-redis client for each server. They are closed when the test ends.
 func clients(t testing.TB, addrs []string, contexts bool) []*goredis.Client {
 	var all []*goredis.Client
 	for _, addr := range addrs {
@@ -52,7 +52,7 @@ func clients(t testing.TB, addrs []string, contexts bool) []*goredis.Client {
 	return all
 }
 
-// newPawl is the client of pawl on a quorum of the servers, with default options.
+// newPawl returns a pawl client on a quorum of the servers, with default options.
 func newPawl(t testing.TB, addrs []string) *peer {
 	var nodes []quorum.Node
 	for i, rdb := range clients(t, addrs, true) {
@@ -67,7 +67,7 @@ func newPawl(t testing.TB, addrs []string) *peer {
 	return newPawlOn(t, q)
 }
 
-// newPawlOn is a client of pawl on any store, with default options.
+// newPawlOn returns a pawl client on b, with default options.
 func newPawlOn(t testing.TB, b driver.Backend) *peer {
 	client, err := pawl.New(b, &pawl.Options{TTL: *pawlTTL})
 	if err != nil {
@@ -90,8 +90,8 @@ func lockWith(client *pawl.Client) func(context.Context, string) (func(context.C
 	}
 }
 
-// newRedsync is go-redsync. With contexts its clients keep to its timeouts, as
-// pawl's do; go-redis ignores them by default.
+// newRedsync returns a peer for go-redsync. If contexts is set, its Redis clients honour context
+// deadlines, as pawl's do. By default, go-redis ignores them.
 func newRedsync(t testing.TB, addrs []string, name string, contexts bool, options ...redsync.Option) *peer {
 	var pools []syncredis.Pool
 	for _, rdb := range clients(t, addrs, contexts) {
@@ -118,8 +118,7 @@ func redsyncPeer(rs *redsync.Redsync, name string, options ...redsync.Option) *p
 	}}
 }
 
-// takeFenced and freeFenced are the least that a lock with a number for each grant
-// takes of a server.
+// takeFenced and freeFenced are the minimum server work for a lock that numbers its grants.
 var (
 	takeFenced = goredis.NewScript(`if redis.call('EXISTS', KEYS[1]) == 1 then return 0 end
 local n = redis.call('INCR', KEYS[2])
@@ -129,9 +128,9 @@ return n`)
 return redis.call('DEL', KEYS[1])`)
 )
 
-// newTwoScripts is no lock library but what is below any: the scripts above, sent to all
-// servers at once and waited for. Nothing is decided, retried, timed or renewed, and
-// the numbers that the servers count are no tokens.
+// newTwoScripts returns a lower bound for the cost of any lock library. It sends the scripts above to
+// all servers concurrently, and waits for all replies. It has no quorum logic, retries, timing or
+// renewals, and the servers' counters are not valid tokens.
 func newTwoScripts(t testing.TB, addrs []string) *peer {
 	all := clients(t, addrs, true)
 	var ids atomic.Int64
@@ -163,8 +162,8 @@ func newTwoScripts(t testing.TB, addrs []string) *peer {
 	}}
 }
 
-// A guard stands in the critical sections: it sees two inside at once, and tokens
-// that do not rise.
+// A guard checks the critical sections. It detects overlapping holders, and tokens that don't
+// increase.
 type guard struct {
 	t      testing.TB
 	mu     sync.Mutex
@@ -196,7 +195,8 @@ func (g *guard) leave(p *peer, key string) {
 	delete(g.inside, p.name+"/"+key)
 }
 
-// cycle takes a lock, passes the guard, lets it go, and returns what each took.
+// cycle acquires key, passes through the guard, and releases. It returns the latency of the acquire
+// and of the release.
 func (p *peer) cycle(g *guard, key string) (acquire, release time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -215,8 +215,7 @@ func (p *peer) cycle(g *guard, key string) (acquire, release time.Duration, err 
 	return had.Sub(began), time.Since(letting), nil
 }
 
-// occupy takes a lock, does what is to be done inside, and returns how long it
-// waited.
+// occupy calls inside while it holds key, and returns how long the acquire took.
 func (p *peer) occupy(g *guard, key string, inside func()) (waited time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// A panel is a column of the picture: what grows, and what an acquisition cost then.
+// A panel is one column of the chart. It plots the cost of an acquisition against a growing quantity.
 type panel struct {
 	title string
 	sizes []int
@@ -15,11 +15,11 @@ type panel struct {
 }
 
 type series struct {
-	name  string // written beside the line, "" where there is no other
+	name  string // the line's label, or "" if it is the only line
 	costs []tally
 }
 
-// The picture, in pixels.
+// The chart's dimensions, in pixels.
 const (
 	panelWidth  = 215
 	panelHeight = 150
@@ -29,8 +29,8 @@ const (
 	gapBetween  = 80
 )
 
-// draw returns an SVG with the panels side by side: commands above, microseconds of the
-// server below, each with one scale for all.
+// draw returns an SVG with the panels side by side. The top row shows commands, and the bottom row the
+// server's time in microseconds. All panels of a row have the same scale.
 func draw(panels []panel) []byte {
 	var b bytes.Buffer
 	width := 0
@@ -69,7 +69,7 @@ text { fill: #bbb } .a { stroke: #58a6ff } text.a, circle.a { fill: #58a6ff } .b
 	return b.Bytes()
 }
 
-// scaleFor returns a round step, of which four are more than any value.
+// scaleFor returns a round step for the y axis, such that four steps cover the largest value.
 func scaleFor(panels []panel, value func(tally) float64) (step float64) {
 	most := 1.0
 	for _, p := range panels {
@@ -88,7 +88,8 @@ func scaleFor(panels []panel, value func(tally) float64) (step float64) {
 	return step
 }
 
-// width returns what p takes with the numbers before it and the names after it.
+// width returns the width of p, including the axis labels on its left and the line labels on its
+// right.
 func (p panel) width() int {
 	longest := 2
 	for _, l := range p.lines {
@@ -110,7 +111,7 @@ func (p panel) draw(b *bytes.Buffer, left, top int, step float64, value func(tal
 		fmt.Fprintf(b, `<text x="%.1f" y="%d" text-anchor="middle">%s</text>`+"\n", x(size), bottom+16, short(size))
 	}
 	fmt.Fprintf(b, `<text x="%d" y="%d" text-anchor="middle">%s</text>`+"\n", left+(panelWidth)/2, bottom+32, p.title)
-	var names []float64 // where those of the lines are
+	var names []float64 // the y positions of the line labels
 	for i, l := range p.lines {
 		class := string(rune('a' + i))
 		var path strings.Builder
@@ -123,7 +124,7 @@ func (p panel) draw(b *bytes.Buffer, left, top int, step float64, value func(tal
 		fmt.Fprintf(b, `<path class="%s" d="%s"/>`+"\n", class, &path)
 		names = append(names, end)
 	}
-	if len(names) == 2 { // not one on the other
+	if len(names) == 2 { // keep the labels from overlapping
 		middle, apart := (names[0]+names[1])/2, max(8, math.Abs(names[0]-names[1])/2)
 		upper := 0
 		if names[1] <= names[0] {
@@ -138,7 +139,7 @@ func (p panel) draw(b *bytes.Buffer, left, top int, step float64, value func(tal
 	}
 }
 
-// short writes a size with its thousands or millions as one letter.
+// short formats a size, with the suffix k or M for thousands or millions.
 func short(n int) string {
 	switch {
 	case n >= 1_000_000:

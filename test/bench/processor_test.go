@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// processor tells what a lock and unlock takes of the processors, in this process and in
-// the server. Unlike a rate it says the same on a machine that is busy with other work.
+// processor reports the CPU time of one lock and unlock, in this process and in the server. Unlike
+// throughput, it is the same on a machine that is busy with other work.
 func (r *report) processor(s *servers, title string, peers []*peer, goroutines ...int) {
 	table := r.table(title, "goroutines", "library", "client", "server", "both, of "+peers[0].name+"'s")
 	for _, n := range goroutines {
@@ -17,7 +17,7 @@ func (r *report) processor(s *servers, title string, peers []*peer, goroutines .
 		costs := make([]cost, len(peers))
 		for round := range *rounds {
 			for i := range peers {
-				i = (i + round) % len(peers) // none is always the first
+				i = (i + round) % len(peers) // rotate the order in each round
 				client, server := r.cost(s, peers[i], n)
 				costs[i].client, costs[i].server = append(costs[i].client, client), append(costs[i].server, server)
 			}
@@ -32,7 +32,7 @@ func (r *report) processor(s *servers, title string, peers []*peer, goroutines .
 	}
 }
 
-// cost returns the microseconds of processor that p takes for a lock and unlock.
+// cost returns the CPU time in microseconds that p uses for one lock and unlock.
 func (r *report) cost(s *servers, p *peer, goroutines int) (client, server float64) {
 	warm(r.t, p, r.guard, goroutines)
 	var locks atomic.Int64
@@ -54,11 +54,11 @@ func (r *report) cost(s *servers, p *peer, goroutines int) (client, server float
 	return per(used() - before), per(s.processors() - served)
 }
 
-// used returns what this process has used of the processors.
+// used returns the CPU time that this process has used.
 func used() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		panic(err) // it can't fail for oneself
+		panic(err) // can't fail for RUSAGE_SELF
 	}
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

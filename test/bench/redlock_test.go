@@ -18,9 +18,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// TestRedlock compares locks on five Redis servers. Redsync with its defaults
-// leaves timeouts to the client library, which has those of its own; with
-// contexts it keeps to a twentieth of the TTL.
+// TestRedlock compares locks on five Redis servers. By default, Redsync is subject only to the Redis
+// client's own timeouts. With contexts enabled, its requests time out after a twentieth of the TTL.
 func TestRedlock(t *testing.T) {
 	goredis.SetLogger(quiet{})
 	s := newServers(t, 5)
@@ -34,7 +33,7 @@ func TestRedlock(t *testing.T) {
 
 	r.throughput("Lock and unlock, nobody else wants the key", []*peer{quickest, theirs, defaults, ours, floor}, 1, 16)
 	r.serverTime(s, ours, theirs, floor)
-	var crowds [2][]*peer // processes, as far as the libraries can tell
+	var crowds [2][]*peer // separate clients, which the libraries treat like separate processes
 	for range 5 {
 		crowds[0] = append(crowds[0], newPawl(t, addrs))
 		crowds[1] = append(crowds[1], newRedsync(t, addrs, "redsync, contexts", true))
@@ -43,7 +42,7 @@ func TestRedlock(t *testing.T) {
 	r.latency("all servers up", ours, theirs, defaults)
 	sick := []*peer{ours}
 	if *file != "" {
-		sick = append(sick, theirs) // takes half a minute a lock
+		sick = append(sick, theirs) // slow: half a minute per lock
 	}
 	s.all[0].Stop()
 	r.latency("one server stopped", sick...)
@@ -77,15 +76,15 @@ func (s *servers) addrs() (addrs []string) {
 	return addrs
 }
 
-// throughput counts what each peer does a second with so many goroutines, each
-// with a key of its own.
+// throughput measures each peer's locks per second, for each number of goroutines. Every goroutine has
+// its own key.
 func (r *report) throughput(title string, peers []*peer, goroutines ...int) {
 	table := r.table(title, "goroutines", "library", "a second", "of "+peers[0].name+"'s")
 	for _, n := range goroutines {
 		rates := make([][]float64, len(peers))
 		for round := range *rounds {
 			for i := range peers {
-				i = (i + round) % len(peers) // none is always the first
+				i = (i + round) % len(peers) // rotate the order in each round
 				rates[i] = append(rates[i], r.rate(peers[i], "k", n))
 			}
 		}
@@ -99,7 +98,7 @@ func (r *report) throughput(title string, peers []*peer, goroutines ...int) {
 	}
 }
 
-// rate returns how many locks p takes and lets go in a second, on keys with a prefix.
+// rate returns how many times per second p locks and unlocks, on keys that begin with prefix.
 func (r *report) rate(p *peer, prefix string, goroutines int) float64 {
 	var all sync.WaitGroup
 	var done atomic.Int64
@@ -134,7 +133,7 @@ func warm(t testing.TB, p *peer, g *guard, goroutines int) {
 	all.Wait()
 }
 
-// latency measures what one goroutine waits for.
+// latency measures the acquire and release latency of a single goroutine.
 func (r *report) latency(state string, peers ...*peer) {
 	table := r.table("What one caller waits for, "+state, "library", "locks", "acquire p50", "p99", "release p50", "p99")
 	acquired, released := make([][]time.Duration, len(peers)), make([][]time.Duration, len(peers))
@@ -153,7 +152,8 @@ func (r *report) latency(state string, peers ...*peer) {
 	}
 }
 
-// sample takes up to n locks, one after the other, for a round's time at most.
+// sample locks and unlocks up to n times in sequence, for at most one period, and returns the
+// latencies.
 func (r *report) sample(p *peer, n int) (acquired, released []time.Duration) {
 	for began := time.Now(); len(acquired) < n && time.Since(began) < *period; {
 		a, b, err := p.cycle(r.guard, "latency")
@@ -166,9 +166,9 @@ func (r *report) sample(p *peer, n int) (acquired, released []time.Duration) {
 	return acquired, released
 }
 
-// contended lets crowds fight for one key. A holder waits until another one has had the
-// key before it asks again. The time between the two is how long a waiter takes to
-// notice.
+// contended makes the clients of each crowd compete for one key. After a release, a client does not
+// acquire again until another has held the key. The gap between two holds is therefore the time that a
+// waiter needs to notice a release.
 func (r *report) contended(crowds ...[]*peer) {
 	const hold = 5 * time.Millisecond
 	table := r.table(fmt.Sprintf("%d clients that want one key, each for %v", len(crowds[0]), hold), "library", "hand-overs", "from the release to another's acquire, p50", "p99", "longest wait")
@@ -181,14 +181,13 @@ func (r *report) contended(crowds ...[]*peer) {
 		}
 	}
 	for i, crowd := range crowds {
-		if len(gaps[i]) > 0 { // none in a short run
+		if len(gaps[i]) > 0 { // a short run may have none
 			table.row(crowd[0].name, len(gaps[i]), quantile(gaps[i], 50), quantile(gaps[i], 99), waits[i].Round(time.Millisecond))
 		}
 	}
 }
 
-// handOver plays one round of a crowd, and returns the times between holds and
-// the longest that anyone waited.
+// handOver runs one round with a crowd, and returns the gaps between holds and the longest wait.
 func (r *report) handOver(crowd []*peer, hold time.Duration) (gaps []time.Duration, longest time.Duration) {
 	var (
 		all   sync.WaitGroup
@@ -239,19 +238,19 @@ func (r *report) handOver(crowd []*peer, hold time.Duration) (gaps []time.Durati
 }
 
 var (
-	// commandTime matches what a command has cost since the last CONFIG RESETSTAT.
+	// commandTime matches a command's total time since the last CONFIG RESETSTAT.
 	commandTime = regexp.MustCompile(`cmdstat_(\w+):calls=\d+,usec=(\d+)`)
 
-	// processorTime matches what a server has used of a processor.
+	// processorTime matches a server's CPU time.
 	processorTime = regexp.MustCompile(`used_cpu_(?:sys|user):([0-9.]+)`)
 )
 
-// serverTime tells what a lock costs the servers: in their commands, and of their
-// processors with what it takes to read requests and to answer.
+// serverTime reports what one lock costs the servers: the time in their commands, and their total CPU
+// time, which includes reading requests and sending replies.
 func (r *report) serverTime(s *servers, peers ...*peer) {
 	table := r.table("Time in the five servers together, for one lock that is held for a tenth of a second", "library", "commands that acquire", "commands that release", "processor, all in all")
-	// A script's time has that of the commands in it, which are counted by
-	// themselves too. Only what a library sends itself may be added up.
+	// A script's time includes that of its commands, which Redis also counts separately. To avoid
+	// counting them twice, add up only the commands that the library itself sends.
 	commands := func(sent ...string) (total time.Duration) {
 		for _, server := range s.all {
 			for _, m := range commandTime.FindAllStringSubmatch(server.Do("INFO", "commandstats").(string), -1) {
@@ -291,7 +290,7 @@ func (r *report) serverTime(s *servers, peers ...*peer) {
 	}
 }
 
-// processors returns what the servers have used of theirs.
+// processors returns the servers' total CPU time.
 func (s *servers) processors() (total time.Duration) {
 	for _, server := range s.all {
 		for _, m := range processorTime.FindAllStringSubmatch(server.Do("INFO", "cpu").(string), -1) {
@@ -302,8 +301,8 @@ func (s *servers) processors() (total time.Duration) {
 	return total
 }
 
-// leftovers tells whose keys are left a second after the last of a hundred
-// releases when two of the servers answer after anything up to 100 ms.
+// leftovers reports how many locks of each library still have a Redis key one second after the last
+// release, when two of the servers respond with a random latency of up to 100 ms.
 func (s *servers) leftovers(r *report, makers ...func(addrs []string) *peer) {
 	locks := *batch / 5
 	table := r.table("Two of the servers answer up to 100 ms late", "library", "locks", "of which left a key, a second after the last release")
@@ -320,7 +319,7 @@ func (s *servers) leftovers(r *report, makers ...func(addrs []string) *peer) {
 			if _, _, err := p.cycle(r.guard, fmt.Sprint("left", i)); err != nil {
 				r.t.Error(err)
 			}
-			for _, proxy := range slow { // the first lock opened the connections
+			for _, proxy := range slow { // add latency only after the first lock has opened the connections
 				proxy.Delay(testserver.Requests, rand.N(50*time.Millisecond))
 				proxy.Delay(testserver.Replies, rand.N(50*time.Millisecond))
 			}

@@ -19,7 +19,7 @@ var (
 	file   = flag.String("report", "", "the file that the tables are written to, none if empty")
 )
 
-// A report is the tables of a comparison, as Markdown.
+// A report collects the tables of a comparison, and renders them as Markdown.
 type report struct {
 	t      testing.TB
 	guard  *guard
@@ -39,10 +39,10 @@ func newReport(t testing.TB, title string) *report {
 	load := loads()
 	t.Cleanup(func() {
 		if t.Failed() || *file == "" {
-			t.Log(r.markdown(load)) // with -v, or to see why
+			t.Log(r.markdown(load)) // shown with -v, or to explain a failure
 			return
 		}
-		f, err := os.OpenFile(*file, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o666) // one file for all tests
+		f, err := os.OpenFile(*file, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o666) // all tests append to one file
 		if err != nil {
 			t.Error(err)
 			return
@@ -57,7 +57,7 @@ func newReport(t testing.TB, title string) *report {
 	return r
 }
 
-// table begins a table.
+// table adds an empty table to the report.
 func (r *report) table(title string, header ...string) *table {
 	b := &table{title: title, header: header}
 	r.tables = append(r.tables, b)
@@ -92,7 +92,7 @@ func (r *report) markdown(load string) string {
 	return s.String()
 }
 
-// processor returns what the machine calls its own, as far as it says.
+// processor returns the CPU's model name, or the architecture if the name is unavailable.
 func processor() string {
 	text, _ := os.ReadFile("/proc/cpuinfo")
 	for line := range strings.Lines(string(text)) {
@@ -113,7 +113,7 @@ func server() string {
 	return "redis-server"
 }
 
-// loads returns how busy the machine has been for a minute.
+// loads returns the one-minute load average.
 func loads() string {
 	text, err := os.ReadFile("/proc/loadavg")
 	if err != nil {
@@ -130,7 +130,7 @@ func median(x []float64) float64 {
 	return (x[(n-1)/2] + x[n/2]) / 2
 }
 
-// quantile returns what percent of x are not above.
+// quantile returns the given percentile of x, rounded.
 func quantile(x []time.Duration, percent int) time.Duration {
 	x = slices.Clone(x)
 	slices.Sort(x)

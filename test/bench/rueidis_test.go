@@ -17,8 +17,8 @@ import (
 	adapter "github.com/pawlock/pawl/redis/rueidis"
 )
 
-// TestThroughRueidis compares locks on one Redis server through rueidis, which
-// sends the requests of many goroutines together.
+// TestThroughRueidis compares locks on one Redis server through rueidis, which pipelines the requests
+// of concurrent goroutines.
 func TestThroughRueidis(t *testing.T) {
 	s := newServers(t, 1)
 	addr := s.addrs()[0]
@@ -44,8 +44,8 @@ func rueidisClient(t testing.TB, addr string) rueidis.Client {
 	return c
 }
 
-// newRueidislock is the lock of the rueidis project on one server. By default it hears
-// through the tracking of client-side caches that a key was freed.
+// newRueidislock returns a peer for rueidislock on one server. By default, it learns that a key was
+// released through Redis's invalidations for client-side caching.
 func newRueidislock(t testing.TB, addr, name string, setpx bool) *peer {
 	prefix := strings.NewReplacer(" ", "", ",", "").Replace(name)
 	locker, err := rueidislock.NewLocker(rueidislock.LockerOption{
@@ -89,7 +89,7 @@ func newRueidisFloor(t testing.TB, addr, name string, fenced bool) *peer {
 				err = errors.New("held")
 			}
 		} else {
-			err = c.Do(ctx, c.B().Set().Key(k).Value(value).Nx().Px(ttl).Build()).Error() // held is a nil
+			err = c.Do(ctx, c.B().Set().Key(k).Value(value).Nx().Px(ttl).Build()).Error() // fails with a nil reply if the key is held
 		}
 		if err != nil {
 			return nil, 0, err

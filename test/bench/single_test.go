@@ -32,7 +32,8 @@ func TestSingle(t *testing.T) {
 	r.processor(s, "Processor time for that, per lock", all, 1, 64)
 }
 
-// TestOneKey lets many want one key on Redis. Its subtests are named by how long each keeps the key.
+// TestOneKey measures contention on one Redis key. Its subtests are named after the duration of each
+// hold.
 func TestOneKey(t *testing.T) {
 	goredis.SetLogger(quiet{})
 	for _, inside := range []time.Duration{0, time.Millisecond} {
@@ -45,13 +46,13 @@ func TestOneKey(t *testing.T) {
 				r.crowded(s.all[0], 1, n, inside, ours, redsync, islock)
 			}
 			r.crowded(s.all[0], 8, 8, inside, ours, redsync, islock)
-			// Here nobody in the same process could have the key without the server.
+			// With one goroutine per process, every hand-over must go through the server.
 			r.crowded(s.all[0], 8, 1, inside, newByHand(t, addrs), ours, islock)
 		})
 	}
 }
 
-// newPawlOnOne is the client of pawl on one server, with default options.
+// newPawlOnOne returns a pawl client on one server, with default options.
 func newPawlOnOne(t testing.TB, addrs []string) *peer {
 	return newPawlOn(t, adapter.New(clients(t, addrs, false)[0]))
 }
@@ -72,8 +73,8 @@ func newQuarantinedPawl(t testing.TB, addrs []string) *peer {
 	return newPawlOn(t, b)
 }
 
-// newRedislock is bsm/redislock, which asks again after 5 ms: it has no default,
-// and its documents wait for longer.
+// newRedislock returns a peer for bsm/redislock that retries every 5 ms. The library has no default
+// interval, and its documentation uses longer ones.
 func newRedislock(t testing.TB, addrs []string) *peer {
 	locker := redislock.New(clients(t, addrs, false)[0])
 	return &peer{name: "redislock", keys: "redislock:*", takes: []string{"set", "evalsha"}, lock: func(ctx context.Context, key string) (func(context.Context) error, uint64, error) {
@@ -90,8 +91,8 @@ var (
 	fenceAndSet      = goredis.NewScript(`local n = redis.call("incr", KEYS[2]) if redis.call("set", KEYS[1], ARGV[1], "NX", "PX", ARGV[2]) then return n end return 0`)
 )
 
-// newFloor is what one would write by hand, and the least that any lock costs: a
-// SET NX and a compare-and-delete, with a counter or without. It does not wait.
+// newFloor returns a minimal handwritten lock, as a lower bound for the cost of any lock. It uses SET
+// NX and a compare-and-delete, plus a counter if fenced is set. It does not wait.
 func newFloor(t testing.TB, addrs []string, name string, fenced bool) *peer {
 	rdb := clients(t, addrs, false)[0]
 	var next atomic.Uint64
@@ -116,14 +117,14 @@ func newFloor(t testing.TB, addrs []string, name string, fenced bool) *peer {
 	}}
 }
 
-// freeAndWake lets the lock go and wakes one who waits for an element of the list.
+// freeAndWake releases the lock, and wakes one waiter by pushing an element onto the list.
 var freeAndWake = goredis.NewScript(`if redis.call("get", KEYS[1]) ~= ARGV[1] then return 0 end
 redis.call("del", KEYS[1], KEYS[2])
 redis.call("lpush", KEYS[2], 1)
 return redis.call("pexpire", KEYS[2], ARGV[2])`)
 
-// newByHand is the shortest lock that waits without polling: a SET NX, and a BLPOP until
-// the holder wakes one of those who wait. It has no queue, no tokens and no renewals.
+// newByHand returns the simplest lock that waits without polling. It tries SET NX, and blocks in BLPOP
+// until the holder wakes one waiter. It has no queue, tokens or renewals.
 func newByHand(t testing.TB, addrs []string) *peer {
 	rdb := clients(t, addrs, false)[0]
 	return &peer{name: "by hand", keys: "hand:*", takes: []string{"set", "evalsha"}, lock: func(ctx context.Context, key string) (func(context.Context) error, uint64, error) {

@@ -39,7 +39,7 @@ func sqlite(t testing.TB, paths []string) *sql.DB {
 	return openDB(t, "sqlite", "file:"+paths[0]+"?_pragma=busy_timeout(5000)&_pragma=journal_mode(wal)&_pragma=synchronous(full)")
 }
 
-// withTables makes pawl's tables and that of the lock by hand, and returns addrs.
+// withTables creates pawl's tables and the table for rowLock, and returns addrs.
 func withTables(t testing.TB, open func(testing.TB, []string) *sql.DB, d sqlstore.Dialect, addrs ...string) []string {
 	db := open(t, addrs)
 	if err := sqlstore.Migrate(t.Context(), db, d); err != nil {
@@ -89,7 +89,8 @@ func newSQLiteRow(t testing.TB, paths []string) *peer {
 	return rowLock(sqlite(t, paths), "INSERT INTO hand VALUES (?, ?, unixepoch() + 30)", "DELETE FROM hand WHERE name = ? AND owner = ?")
 }
 
-// rowLock is the lock that people write by hand. It does not wait, renew or count tokens.
+// rowLock returns a typical handwritten SQL lock, which is one row. It has no waiting, renewals or
+// tokens.
 func rowLock(db *sql.DB, insert, remove string) *peer {
 	return &peer{name: "a row", lock: func(ctx context.Context, key string) (func(context.Context) error, uint64, error) {
 		owner := rand.Text()
@@ -115,7 +116,8 @@ func newGetLock(t testing.TB, addrs []string) *peer {
 	return sessionLock(mysql(t, addrs), "DO GET_LOCK(?, -1)", "DO RELEASE_LOCK(?)")
 }
 
-// sessionLock is a lock in the server's memory, which lasts as long as its connection.
+// sessionLock returns a lock that the server keeps in memory, and that lasts at most as long as its
+// connection.
 func sessionLock(db *sql.DB, take, free string) *peer {
 	return &peer{name: "a session's lock", lock: func(ctx context.Context, key string) (func(context.Context) error, uint64, error) {
 		conn, err := db.Conn(ctx)

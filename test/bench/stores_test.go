@@ -39,8 +39,8 @@ func newPawlOnZooKeeper(t testing.TB, addrs []string) *peer {
 	return newPawlOn(t, b)
 }
 
-// newEtcdMutex is the Mutex of etcd's concurrency package. A session excludes only other
-// sessions, so each goroutine needs one. They stay open from one lock to the next.
+// newEtcdMutex returns a peer for etcd's concurrency.Mutex. A session excludes only other sessions, so
+// each goroutine needs its own. Sessions are reused between locks.
 func newEtcdMutex(t testing.TB, addrs []string) *peer {
 	client := etcdClient(t, addrs)
 	idle := make(chan *concurrency.Session, contenders)
@@ -65,7 +65,7 @@ func newEtcdMutex(t testing.TB, addrs []string) *peer {
 	}}
 }
 
-// newZooKeeperLock is the Lock of go-zookeeper. It can't be told to stop waiting.
+// newZooKeeperLock returns a peer for go-zookeeper's Lock, whose wait can't be cancelled.
 func newZooKeeperLock(t testing.TB, addrs []string) *peer {
 	conn, _, err := zk.Connect(addrs, 40*time.Second, zk.WithLogInfo(false))
 	if err != nil {

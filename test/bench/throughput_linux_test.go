@@ -193,7 +193,7 @@ type loadProcess struct {
 
 // startLoad starts cmd, and warms it up for a number of turns.
 func startLoad(t testing.TB, redis *servers, cmd *exec.Cmd, warmUp int) *loadProcess {
-	in, _ := cmd.StdinPipe() // Start would fail too
+	in, _ := cmd.StdinPipe() // if this fails, so does Start
 	out, _ := cmd.StdoutPipe()
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -13,17 +13,17 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// waiterTTL is short enough that a waiter asks again each third of it.
+// waiterTTL is short enough that a waiter refreshes its place in the queue every third of the TTL.
 const waiterTTL = 10 * time.Second
 
-// growWaiters hands a key around while so many others wait for it, each with a client
-// of its own: the server can't tell them from as many processes.
+// growWaiters measures passing a key from holder to holder, for each number of waiters in sizes. Each
+// waiter has its own client, so to the server they look like separate processes.
 func (r *report) growWaiters(sizes []int) panel {
 	table := r.table("A key that goes from one to the next while so many wait", "waiters", "requests", "commands in them", "server", "client", "from a release to the next acquire, p50", "p99")
 	places := r.table("What the same waiters take to keep their places, whether or not the key changes hands", "waiters", "requests a second", "commands in each", "of a processor of the server")
 	third := *period
 	if *plotted != "" {
-		third = waiterTTL / 3 // in which everybody asks once
+		third = waiterTTL / 3 // each waiter refreshes its place once in this time
 	}
 	var costs []tally
 	for _, n := range sizes {
@@ -38,29 +38,29 @@ func (r *report) growWaiters(sizes []int) panel {
 			r.t.Errorf("%d who wait send %.0f requests a second, want %.0f at most: one each in a third of the TTL, and a few of those who are next", n, second.requests, most)
 		}
 	}
-	r.flat("waiters", costs[1:]) // a single one is not always back when the other lets go
+	r.flat("waiters", costs[1:]) // a single waiter has not always queued again by the next release
 	return panel{"waiters for one key", sizes, []series{{"", costs}}}
 }
 
-// A line is clients that want one key again and again.
+// A line is a group of clients that repeatedly acquire one key.
 type line struct {
 	r       *report
 	s       *servers
 	b       *waits
-	ctx     context.Context // ends when they stop
+	ctx     context.Context // cancelled to stop the clients
 	stop    context.CancelFunc
 	clients []*pawl.Client
-	lease   *pawl.Lease // of the first client, which lets the others wait at first
+	lease   *pawl.Lease // the first client's initial lease, which makes the others queue
 	running sync.WaitGroup
 	taken   atomic.Int64
 
 	mu    sync.Mutex
-	freed time.Time       // guarded by mu: when the last holder let go
-	gaps  []time.Duration // guarded by mu: until the next one held
+	freed time.Time       // guarded by mu: the time of the last release
+	gaps  []time.Duration // guarded by mu: the times from a release to the next acquire
 }
 
-// waits counts calls of Wait: one for each turn, and one more after each attempt that
-// failed.
+// waits counts the calls of Wait. There is one for each acquisition, and one more after each failed
+// attempt.
 type waits struct {
 	driver.Backend
 	n atomic.Int64
@@ -71,7 +71,7 @@ func (w *waits) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError) e
 	return w.Backend.Wait(ctx, c, h)
 }
 
-// newLine lets n clients wait for a key that another has.
+// newLine makes n clients wait for a key that another client holds.
 func (r *report) newLine(n int) *line {
 	s := newServers(r.t, 1)
 	l := &line{r: r, s: s, b: &waits{Backend: adapter.New(clients(r.t, s.addrs(), true)[0])}}
@@ -90,7 +90,7 @@ func (r *report) newLine(n int) *line {
 	for _, c := range l.clients[1:] {
 		l.running.Go(func() { l.turns(c, nil) })
 	}
-	// Each asks a second time when it listens.
+	// Wait until all are queued, and each has made the second attempt that follows its subscription.
 	for end := time.Now().Add(time.Minute); s.all[0].Do("ZCARD", "pawl.line:{lock:line}") != int64(n) || l.b.n.Load() < int64(2*n); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
 			r.t.Fatalf("%d do not wait after a minute", n)
@@ -99,7 +99,8 @@ func (r *report) newLine(n int) *line {
 	return l
 }
 
-// turns takes the key whenever it is c's turn, and lets it go at once.
+// turns repeatedly acquires the key with c, and releases it immediately. If lease is not nil, it first
+// releases that.
 func (l *line) turns(c *pawl.Client, lease *pawl.Lease) {
 	for {
 		if lease != nil {
@@ -124,8 +125,8 @@ func (l *line) turns(c *pawl.Client, lease *pawl.Lease) {
 	}
 }
 
-// stand returns what a second costs in which the key stays where it is. They have all
-// come at once, and all ask again a third of the TTL later: in the middle of the window.
+// stand returns the cost per second while the key does not change hands. All waiters arrived together,
+// so all refresh their places a third of the TTL later, in the middle of the measured window.
 func (l *line) stand(third time.Duration) tally {
 	time.Sleep(third / 2)
 	before := l.s.tally()
@@ -133,13 +134,13 @@ func (l *line) stand(third time.Duration) tally {
 	return l.s.tally().since(before, third.Seconds())
 }
 
-// move lets the key go round. It returns what an acquisition costs, and the times
-// between two holders. Requests that keep a place are not meant: they depend on how long
-// one waits, and not on how often the key changes hands. So of ten stretches those count
-// in which the fewest were sent, without these.
+// move passes the key from client to client, and returns the cost of one acquisition and the gaps
+// between holds. The cost excludes requests that refresh a place in the queue, which depend on the
+// waiting time and not on the number of hand-overs. To exclude them, move measures ten intervals,
+// keeps those with the fewest refreshes per acquisition, and subtracts the cost of their refreshes.
 func (l *line) move(second tally) (cost tally, gaps []time.Duration) {
 	l.running.Go(func() { l.turns(l.clients[0], l.lease) })
-	time.Sleep(*period / 10) // the first had to start
+	time.Sleep(*period / 10) // let the first client start
 	l.mu.Lock()
 	l.gaps = nil
 	l.mu.Unlock()

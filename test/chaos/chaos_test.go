@@ -72,7 +72,8 @@ func judge(t *testing.T, r report) {
 	}
 }
 
-// goroutinesEnd waits until no goroutine runs code of pawl but the caller's.
+// goroutinesEnd waits until no goroutine runs pawl code, other than the goroutines of the tests
+// themselves.
 func goroutinesEnd(t *testing.T) {
 	t.Helper()
 	var left []string

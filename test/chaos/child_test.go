@@ -18,7 +18,7 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// childEnv has the server's address in the process that is paused.
+// childEnv passes the server's address to the child process that gets paused.
 const childEnv = "PAWL_TEST_CHAOS_CHILD"
 
 func TestMain(m *testing.M) {
@@ -29,9 +29,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// work holds the lock again and again until its input ends, and tells of it in
-// lines: "held", "hold ID TOKEN SENT ANSWERED ENDED", "write TOKEN CALL", in
-// nanoseconds.
+// work acquires the lock repeatedly until standard input is closed. It prints a line for each event:
+// "held", "hold ID TOKEN SENT ANSWERED ENDED" or "write TOKEN CALL". Times are in Unix nanoseconds.
 func work(addr string) {
 	rdb := goredis.NewClient(&goredis.Options{Addr: addr, ContextTimeoutEnabled: true})
 	defer rdb.Close()
@@ -60,7 +59,7 @@ func work(addr string) {
 	}
 }
 
-// A child is a client in a process of its own.
+// A child is a client in a separate process.
 type child struct {
 	cmd  *exec.Cmd
 	in   io.WriteCloser
@@ -92,8 +91,8 @@ func startChild(t *testing.T, addr string) *child {
 	return c
 }
 
-// serve records what the child tells, and is its resource: a write that the child
-// sent before it was stopped may arrive after those of its successors.
+// serve records the events that the child prints, and performs its writes to the resource. A write
+// that the child sent before it was stopped may therefore arrive after those of later holders.
 func (c *child) serve(rec *recorder) {
 	defer close(c.done)
 	for lines := bufio.NewScanner(c.out); lines.Scan(); {
@@ -129,7 +128,7 @@ func (c *child) awaitHold(t *testing.T) {
 	}
 }
 
-// stop lets the child end its last section.
+// stop tells the child to exit, and waits until it has finished its last critical section.
 func (c *child) stop() {
 	c.in.Close()
 	<-c.done

@@ -15,11 +15,11 @@ import (
 
 type opKind int
 
-// The operations of the model. One of each acquire and free for each grant: that
-// some claim was refused, or its outcome is unknown, is always sound.
+// The operations of the model. Each grant has one opAcquire and one opFree. Acquires that were
+// rejected or have an unknown outcome are left out, because they can't violate the model.
 const (
 	opAcquire opKind = iota
-	opFree           // the promise of the grant ended: its release was sent, or its validity was over
+	opFree           // the grant stopped being valid: its release was sent, or it expired
 	opWrite
 )
 
@@ -27,18 +27,18 @@ const (
 type op struct {
 	kind      opKind
 	token     uint64
-	accepted  bool // of a write
+	accepted  bool // for opWrite: whether the guard accepted it
 	call, ret time.Duration
 }
 
-// forever is when the operations end whose effect may come at any time.
+// forever is the return time of an operation that may take effect at any time after its call.
 const forever = time.Duration(math.MaxInt64)
 
-// lockState is a lock and the resource that it guards.
+// lockState is the model's state of a lock and of the resource that it guards.
 type lockState struct{ holder, last, top uint64 }
 
-// lockModel returns the specification of a lock with tokens and the register that
-// checks them. Without exclusive it is that of the tokens alone.
+// lockModel returns the specification of a lock with fencing tokens, and of a register that checks
+// them. If exclusive is false, it specifies only the tokens, not mutual exclusion.
 func lockModel(exclusive bool) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return lockState{} },
@@ -68,13 +68,13 @@ func lockModel(exclusive bool) porcupine.Model {
 	}
 }
 
-// stepsPerOp limits the search of the model by the size of the history, so the verdict does not
-// depend on the speed of the machine. The search grows with the operations that overlap.
+// stepsPerOp limits the checker's search in proportion to the history's size, so that the verdict does
+// not depend on the machine's speed. The search grows with the number of overlapping operations.
 const stepsPerOp = 10_000
 
-// linearizable asks the model about the operations on one key. Without exclusive
-// the ends of promises mean nothing, and are left out. The result is porcupine.Unknown
-// if the search takes more than stepsPerOp for each operation.
+// linearizable checks the operations on one key against the model. If exclusive is false, opFree
+// operations are irrelevant, and are left out. The result is porcupine.Unknown if the search needs
+// more than stepsPerOp steps per operation.
 func linearizable(ops []op, exclusive bool) porcupine.CheckResult {
 	var history []porcupine.Operation
 	for i, o := range ops {
@@ -87,7 +87,7 @@ func linearizable(ops []op, exclusive bool) porcupine.CheckResult {
 	step := model.Step
 	model.Step = func(state, input, output any) (bool, any) {
 		if left--; left < 0 {
-			return false, state // the search backs out
+			return false, state // makes the search give up
 		}
 		return step(state, input, output)
 	}
@@ -100,10 +100,10 @@ func linearizable(ops []op, exclusive bool) porcupine.CheckResult {
 	return porcupine.Illegal
 }
 
-// A history that the model can't decide fails the test, but is not called a violation.
+// A history that the model can't decide fails the test, but is not reported as a violation.
 func TestAnUndecidedHistoryIsNoViolationAndNoSuccess(t *testing.T) {
 	ops := []op{{opAcquire, 1, false, 0, 1}}
-	for range 30 { // the search tries each subset of these before it gives up the last one
+	for range 30 { // the search tries each subset of these writes before it rejects the last write
 		ops = append(ops, op{opWrite, 1, true, 2, 3})
 	}
 	ops = append(ops, op{opWrite, 1, false, 4, 5})
@@ -113,7 +113,8 @@ func TestAnUndecidedHistoryIsNoViolationAndNoSuccess(t *testing.T) {
 	}
 }
 
-// The first caller pauses on its way out of Acquire. Its lease ends, and the second holds meanwhile.
+// The first caller is paused just before Acquire returns. Its lease expires, and the second caller
+// holds the lock during the pause.
 func TestALeaseThatEndsBeforeItsCallerSeesItIsNoViolation(t *testing.T) {
 	for firstEnds, violated := range map[time.Duration]bool{10: false, 40: true} {
 		r := newRecorder()
@@ -141,8 +142,8 @@ func TestBothJudgesFindPlantedViolations(t *testing.T) {
 		}
 		return all
 	}
-	// A long sound history around each of them, so that they are not found for
-	// being all there is.
+	// Put a long valid history before each case, so that a violation is not found merely because it is
+	// the whole history.
 	var before []op
 	for i := range 200 {
 		at := time.Duration(i) * 10
@@ -152,7 +153,7 @@ func TestBothJudgesFindPlantedViolations(t *testing.T) {
 	for _, test := range []struct {
 		name             string
 		ops              []op
-		exclusive, plain bool // whether it is sound with the exclusion, and without
+		exclusive, plain bool // whether the history is valid with and without mutual exclusion
 	}{
 		{"sound", join(hold(1000, at, at+10), []op{write(1000, at+5, true)}, hold(1001, at+20, at+30), []op{write(1000, at+40, true), write(1001, at+50, true), write(1000, at+60, false)}), true, true},
 		{"two holders", join(hold(1000, at, at+10), hold(1001, at+5, at+15)), false, true},
@@ -177,8 +178,8 @@ func TestBothJudgesFindPlantedViolations(t *testing.T) {
 	}
 }
 
-// recorded returns a recorder that has seen ops, in which the end of a hold follows its
-// beginning.
+// recorded returns a recorder that contains ops. In ops, each opFree must follow its opAcquire before
+// the next one.
 func recorded(ops []op) *recorder {
 	rec := newRecorder()
 	at := func(d time.Duration) time.Time { return rec.began.Add(d) }

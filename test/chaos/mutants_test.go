@@ -18,7 +18,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// A careless release frees the key whoever holds it.
+// careless is a buggy backend whose Release frees the key, whoever holds it.
 type careless struct {
 	driver.Backend
 	rdb goredis.UniversalClient
@@ -31,7 +31,7 @@ func (b careless) Release(ctx context.Context, c driver.Claim) error {
 	return b.Backend.Release(ctx, c)
 }
 
-// A necromancer's renewal makes the lock anew if it is gone.
+// necromancer is a buggy backend whose Renew recreates a lock that is gone.
 type necromancer struct {
 	driver.Backend
 	rdb goredis.UniversalClient
@@ -44,11 +44,12 @@ func (b necromancer) Renew(ctx context.Context, c driver.Claim) (driver.Grant, e
 	}
 	g = c.Grant
 	g.TTL = c.TTL
-	return g, b.rdb.Set(ctx, "lock:"+c.Key, c.ID, ttl).Err() // not for long: the round waits for its end
+	return g, b.rdb.Set(ctx, "lock:"+c.Key, c.ID, ttl).Err() // a short TTL, because the round waits for the key to expire
 }
 
-// An optimist tells the witness of a longer TTL than the store keeps, as does a client that
-// counts from a late answer. Its claim is short, so the store soon gives the key to the next.
+// optimist is a buggy backend that reports a longer TTL to the witness than the store applies, like a
+// client that counts from a late response. The real TTL is short, so the store soon grants the key to
+// the next waiter.
 type optimist struct{ driver.Backend }
 
 func (b optimist) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
@@ -61,7 +62,7 @@ func (b optimist) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	return g, err
 }
 
-// A hoarder's renewal takes the end from the line.
+// hoarder is a buggy backend whose Renew removes the expiry from the key's line.
 type hoarder struct {
 	driver.Backend
 	rdb goredis.UniversalClient
@@ -73,20 +74,21 @@ func (b hoarder) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error
 	return g, err
 }
 
-// A counter takes its tokens from a key that the server may forget. Its claims are of
-// one client each.
+// counter is a buggy backend that takes its tokens from a Redis key that the server may lose. It
+// disables hand-overs, so each claim has one lease.
 type counter struct {
 	driver.Backend
 	rdb  goredis.UniversalClient
 	mu   sync.Mutex
-	own  map[string]uint64 // the token of a claim; guarded by mu
-	real map[string]uint64 // and what the store knows it by; guarded by mu
+	own  map[string]uint64 // by claim ID, the token from the counter; guarded by mu
+	real map[string]uint64 // by claim ID, the store's real token; guarded by mu
 }
 
-// counterKey looks like a fence, which may stay for long.
+// counterKey is named like a fence key, which the checks allow to live long.
 const counterKey = "pawl.fence:counter"
 
-// newCounter starts high, so that any token from after the loss is below the witness's.
+// newCounter starts the counter high, so that any token issued after the counter is lost is below the
+// witness's.
 func newCounter(b driver.Backend, rdb goredis.UniversalClient) driver.Backend {
 	rdb.Set(context.Background(), counterKey, 1_000_000, time.Hour)
 	return &counter{Backend: b, rdb: rdb}
@@ -102,7 +104,7 @@ func (b *counter) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, er
 	if err != nil {
 		return driver.Grant{}, err
 	}
-	b.rdb.Expire(ctx, counterKey, time.Hour) // a key that stays would be a mistake of another kind
+	b.rdb.Expire(ctx, counterKey, time.Hour) // a key without an expiry would be a different bug
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.own == nil {
@@ -128,22 +130,22 @@ func (b *counter) Release(ctx context.Context, c driver.Claim) error {
 	return b.Backend.Release(ctx, c)
 }
 
-// known returns the token by which the store knows c.
+// known returns the store's real token for c.
 func (b *counter) known(c driver.Claim) uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.real[c.ID]
 }
 
-// yes is a guard that accepts all.
+// yes is a buggy guard that accepts every write.
 type yes struct{}
 
 func (yes) Do(ctx context.Context, _ string, _ pawl.Token, write func(context.Context) error) error {
 	return write(ctx)
 }
 
-// A hasty guard checks, and lets another in before the write. The model can't tell:
-// the two have called at the same time, and might have been decided in either order.
+// hasty is a buggy guard that lets another writer in between its check and its write. The model can't
+// detect that, because the two calls overlap and so are legal in either order.
 type hasty struct{ fence.Memory }
 
 func (g *hasty) Do(ctx context.Context, resource string, token pawl.Token, write func(context.Context) error) error {
@@ -153,7 +155,7 @@ func (g *hasty) Do(ctx context.Context, resource string, token pawl.Token, write
 	return write(ctx)
 }
 
-// The marks of a forgetful guard end by themselves, as a key with a TTL does.
+// forgetful is a buggy guard whose marks expire, like a key with a TTL.
 type forgetful struct {
 	mu    sync.Mutex
 	marks *fence.Memory // guarded by mu
@@ -170,12 +172,12 @@ func (g *forgetful) Do(ctx context.Context, resource string, token pawl.Token, w
 	return marks.Do(ctx, resource, token, write)
 }
 
-// unrenewed are the options of a witness that believes in its lock until the strike is over,
-// however long the machine pauses.
+// unrenewed are the options of a witness that considers its lease valid throughout the fault, even if
+// the machine stalls.
 var unrenewed = pawl.Options{TTL: 10 * time.Minute, RenewEvery: -1}
 
-// untilTwoMeet waits until the challenger holds the key of the witness. Meanwhile another waiter
-// gives up again and again, so it releases claims that hold nothing.
+// untilTwoMeet waits until the challenger holds the witness's key. Meanwhile another waiter times out
+// repeatedly, and so releases claims that hold nothing.
 func untilTwoMeet(a *arena, _ *rand.Rand) {
 	polltest.Until(a.t, "the challenger holds beside the witness", func() bool {
 		ctx, cancel := context.WithTimeout(a.t.Context(), 50*ms)
@@ -185,13 +187,13 @@ func untilTwoMeet(a *arena, _ *rand.Rand) {
 	})
 }
 
-// untilSampled waits until a look at the keys has found one that does not end.
+// untilSampled waits until sampleKeys has found a key that does not expire.
 func untilSampled(a *arena, _ *rand.Rand) {
 	polltest.Until(a.t, "a key without an end is seen", func() bool { return len(a.findings()) > 0 })
 }
 
-// The suite finds planted mistakes. A suite that finds nothing proves nothing. Each round waits
-// until its mistake has had its effect, so one round is enough.
+// The suite must detect deliberate bugs, or its passing would prove nothing. Each round waits until
+// its bug has had an effect, so one round is enough.
 func TestPlantedMistakesAreFound(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes some seconds")
@@ -204,9 +206,9 @@ func TestPlantedMistakesAreFound(t *testing.T) {
 	guard := func(g fence.Guard) plant { return plant{guard: g} }
 	for _, m := range []struct {
 		name, fault string
-		finds       []string // all of these
+		finds       []string // the findings must contain all of these
 		plant       plant
-		strike      func(*arena, *rand.Rand) // in place of the fault's own, if not nil
+		strike      func(*arena, *rand.Rand) // if not nil, replaces the fault's strike
 		witness     *pawl.Options
 	}{
 		{"release that doesn't check the token", "reset connections", []string{"no overlap", modelSays}, backend(func(b b, rdb c) b { return careless{b, rdb} }), untilTwoMeet, &unrenewed},

@@ -16,7 +16,7 @@ import (
 	"github.com/pawlock/pawl/fence"
 )
 
-// A recorder keeps what the clients of a round saw, and is the resource that they
+// A recorder records what the clients of a round observed. It also acts as the resource that they
 // write to.
 type recorder struct {
 	began   time.Time
@@ -25,8 +25,8 @@ type recorder struct {
 
 	mu       sync.Mutex
 	ops      map[string][]op      // by key; guarded by mu
-	answered map[string]time.Time // when the last grant was; guarded by mu
-	refused  int                  // writes; guarded by mu
+	answered map[string]time.Time // by key, the time of the last grant; guarded by mu
+	refused  int                  // the number of rejected writes; guarded by mu
 }
 
 func newRecorder() *recorder {
@@ -35,7 +35,7 @@ func newRecorder() *recorder {
 
 func (r *recorder) since(t time.Time) time.Duration { return t.Sub(r.began) }
 
-// granted records a grant. Its end is told by the function that it returns.
+// granted records a grant, and returns a function that records its end.
 func (r *recorder) granted(key, id string, token uint64, sent, answered time.Time) (ended func(time.Time)) {
 	// The TTL in the store is not known here, so the end is always recorded.
 	c := driver.Claim{Key: key, ID: id, Weight: 1, Capacity: 1, Grant: driver.Grant{Token: token, TTL: time.Hour}}
@@ -51,14 +51,15 @@ func (r *recorder) granted(key, id string, token uint64, sent, answered time.Tim
 		r.history.Ended(hold, at)
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		// After a pause, a lease may be over before its caller sees it. The client had its answer before that end.
+		// After a pause, a lease may expire before its caller sees it. The client still received the
+		// grant before the expiry, so move the acquire's return time back to it.
 		r.ops[key][acquire].ret = min(r.since(at), r.since(answered))
 		r.ops[key] = append(r.ops[key], op{opFree, token, false, r.since(at), forever})
 	}
 }
 
-// write is the guarded resource. The write itself records each token that the guard
-// accepts, so the records have the order of the writes.
+// write writes to the guarded resource. An accepted write is recorded inside the guard's callback, so
+// the records are in the order of the writes.
 func (r *recorder) write(key string, token uint64, call time.Time) {
 	r.writeAfter(func() {}, key, token, call)
 }
@@ -85,7 +86,7 @@ func (r *recorder) wrote(key string, token uint64, accepted bool, call time.Time
 	}
 }
 
-// tokens returns those that were granted on key.
+// tokens returns the tokens that were granted on key.
 func (r *recorder) tokens(key string) (tokens []uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -97,7 +98,7 @@ func (r *recorder) tokens(key string) (tokens []uint64) {
 	return tokens
 }
 
-// writeOfTheFirst writes to key with the last token of all, and then with the first.
+// writeOfTheFirst writes to key with its highest token, and then with its lowest, which is stale.
 func (r *recorder) writeOfTheFirst(key string) {
 	if tokens := r.tokens(key); len(tokens) > 1 {
 		r.write(key, slices.Max(tokens), time.Now())
@@ -108,11 +109,12 @@ func (r *recorder) writeOfTheFirst(key string) {
 // late is how long a slow write stalls.
 const late = 100 * ms
 
-// slowWrites makes the first holder of key slow twice. Its first write stalls behind the
-// check, while the last holder writes. Its second write comes late. Nobody may have written
-// to key before, or the guard refuses the first write at once.
+// slowWrites sends two slow writes with the token of the key's first holder. The first stalls between
+// the guard's check and the write, while the last holder writes. The second arrives late. Nobody may
+// have written to key before, or the guard would reject the first write immediately.
 //
-// If the guard is known to be open, the stall lasts until the last holder has written.
+// Set open if the guard is known to admit another writer during the stall. The stall then lasts until
+// the last holder has written.
 func (r *recorder) slowWrites(key string, open bool) {
 	tokens := r.tokens(key)
 	if len(tokens) < 2 {
@@ -143,8 +145,8 @@ func (r *recorder) lastAnswer(key string) time.Time {
 	return r.answered[key]
 }
 
-// check returns what is wrong with the history, and how many holds overlapped
-// where that was not promised.
+// check returns the violations in the history. If exclusive is false, overlapping holds are not
+// violations, and are counted in overlaps.
 func (r *recorder) check(exclusive bool) (wrong []string, overlaps int) {
 	for _, v := range r.history.Check() {
 		if v.Property == history.NoOverlap && !exclusive {
@@ -166,10 +168,12 @@ func (r *recorder) check(exclusive bool) (wrong []string, overlaps int) {
 	return wrong, overlaps
 }
 
-// modelSays begins what the model found; the rest is of the direct invariants.
+// modelSays is the prefix of the model's findings. Findings without it come from the direct invariant
+// checks.
 const modelSays = "model: "
 
-// undecided begins a fault of the test: the model could not judge the history.
+// undecided is the prefix of a finding that the model could not judge the history. That is a flaw of
+// the test, not a violation.
 const undecided = "undecided: "
 
 func isOfModel(w string) bool { return strings.HasPrefix(w, modelSays) }
@@ -189,8 +193,8 @@ func (r *recorder) String() string {
 	return b.String()
 }
 
-// endOf returns when the promise of a lease ends that is released, or was lost,
-// now.
+// endOf returns when a lease that is being released or was lost stopped being valid: now, or at its
+// deadline if that has passed.
 func endOf(lease *pawl.Lease) time.Time {
 	now := time.Now()
 	if d := lease.Deadline(); d.Before(now) {

@@ -18,7 +18,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// patience is how long beyond what is promised a machine that is busy may take.
+// patience is the extra time that a busy machine may take beyond a guaranteed bound.
 const patience = time.Minute
 
 // A report is what a round found.
@@ -30,15 +30,15 @@ type report struct {
 	samples         int64
 }
 
-// A plant is the mistakes of a round that is to find them; the zero plant has none.
+// A plant contains the deliberate bugs that a round must detect. The zero value has none.
 type plant struct {
 	wrap  func(driver.Backend, goredis.UniversalClient) driver.Backend
 	guard fence.Guard
-	open  bool // the guard lets another in between its check and the write
+	open  bool // the guard lets another writer in between its check and the write
 }
 
-// round starts servers and clients afresh, lets them work on one key while the
-// fault strikes, heals, and checks. A second key has a witness: it holds when the
+// round starts new servers and clients, injects the fault while the clients compete for one key, heals
+// it, and checks the history. On a second key, a client called the witness holds the lock when the
 // fault strikes, and a challenger waits for it.
 func round(t *testing.T, f fault, guarded bool, seed uint64, p plant) report {
 	a := build(t, f, guarded, p.wrap)
@@ -59,7 +59,7 @@ func round(t *testing.T, f fault, guarded bool, seed uint64, p plant) report {
 		s, r := a.stations[i%3], rand.New(rand.NewPCG(seed, uint64(i+1)))
 		workers.Go(func() {
 			for ctx.Err() == nil {
-				if holds.Load() >= 250 { // enough for the judges, but somebody has to meet the fault
+				if holds.Load() >= 250 { // enough history to check; only slow down, because some requests must hit the fault
 					time.Sleep(300 * ms)
 				}
 				section(ctx, s.client, r, rec.granted, func(token uint64) { rec.write("k", token, time.Now()) }, &holds)
@@ -76,7 +76,7 @@ func round(t *testing.T, f fault, guarded bool, seed uint64, p plant) report {
 	defer end()
 	var sent time.Time
 	var witness *pawl.Lease
-	for witness == nil { // an Acquire gives up when the store is in trouble for a TTL
+	for witness == nil { // retry, because Acquire fails after a TTL of store errors
 		var err error
 		sent = time.Now()
 		if witness, err = a.stations[0].holder.Mutex("w").Acquire(bound); err != nil && bound.Err() != nil {
@@ -95,9 +95,9 @@ func round(t *testing.T, f fault, guarded bool, seed uint64, p plant) report {
 	f.strike(a, rand.New(rand.NewPCG(seed, 0)))
 	at := time.Now()
 
-	// Property 6: the old holder is told at its next renewal.
+	// A holder that has lost its lock must learn of that at its next renewal.
 	var told bool
-	polltest.UntilNil(t, "an answer to a renewal of the witness", func() error { // a connection may have to be made anew
+	polltest.UntilNil(t, "an answer to a renewal of the witness", func() error { // the client may have to reconnect
 		call, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		err := witness.Renew(call)
@@ -144,7 +144,7 @@ func round(t *testing.T, f fault, guarded bool, seed uint64, p plant) report {
 		wrong("liveness: nobody got the witness's key within %v of healing", longest)
 	}
 	giveUp()
-	// Property 5: somebody acquires again.
+	// After the fault has healed, somebody must acquire the lock again.
 	for end := time.Now().Add(longest); !rec.lastAnswer("k").After(at); time.Sleep(5 * ms) {
 		if time.Now().After(end) {
 			wrong("liveness: nobody acquired within %v of healing", longest)
@@ -157,7 +157,7 @@ func round(t *testing.T, f fault, guarded bool, seed uint64, p plant) report {
 	}
 	workers.Wait()
 	rec.writeOfTheFirst("k")
-	rec.slowWrites("w", p.open) // which the witness and its challenger had
+	rec.slowWrites("w", p.open) // the key of the witness and the challenger
 	for _, s := range a.stations {
 		s.close()
 	}
@@ -185,7 +185,7 @@ func round(t *testing.T, f fault, guarded bool, seed uint64, p plant) report {
 	return out
 }
 
-// challenge acquires the witness's key, and tells of the lease before it lets go.
+// challenge acquires the witness's key, and sends the lease on got before it releases it.
 func challenge(ctx context.Context, client *pawl.Client, rec *recorder, got chan<- *pawl.Lease) {
 	for ctx.Err() == nil {
 		sent := time.Now()
@@ -199,7 +199,7 @@ func challenge(ctx context.Context, client *pawl.Client, rec *recorder, got chan
 		case got <- lease:
 		default:
 		}
-		select { // long enough to meet a witness that believes that it holds
+		select { // hold long enough to overlap with a witness that still considers its lease valid
 		case <-lease.Context(ctx).Done():
 		case <-time.After(400 * ms):
 		}
@@ -209,8 +209,8 @@ func challenge(ctx context.Context, client *pawl.Client, rec *recorder, got chan
 	}
 }
 
-// section acquires once, now and then with little patience, writes, and releases. Now
-// and then a write goes on meanwhile, or comes a moment later.
+// section acquires the lock once, sometimes with a short timeout, writes, and releases. Sometimes it
+// also writes during the release, or shortly after it.
 func section(ctx context.Context, client *pawl.Client, r *rand.Rand, granted func(key, id string, token uint64, sent, answered time.Time) func(time.Time), write func(uint64), holds *atomic.Int64) {
 	wait := 2 * time.Second
 	if r.IntN(4) == 0 {
@@ -244,16 +244,16 @@ func section(ctx context.Context, client *pawl.Client, r *rand.Rand, granted fun
 		straggler.Go(func() { write(lease.Token().Number) })
 	}
 	lease.Release(call)
-	if r.IntN(8) == 0 { // the next holder has written by then, or is about to
+	if r.IntN(8) == 0 { // a late write, which races with the next holder's
 		time.Sleep(time.Duration(r.Int64N(int64(20 * ms))))
 		write(lease.Token().Number)
 	}
 	straggler.Wait()
 }
 
-// sampleKeys looks at all keys again and again: each ends by itself, fences within a
-// day, and the rest soon after the longest TTL. The marker of a quarantine lives longer.
-// The receipt of a request may live for 10 s.
+// sampleKeys repeatedly checks that every Redis key expires: fence keys within a day, and the others
+// soon after the longest TTL. A quarantine marker may live longer, and a request's receipt may live
+// for 10 s.
 func (a *arena) sampleKeys(ctx context.Context, longest time.Duration, samples *atomic.Int64, wrong func(string, ...any)) {
 	const script = `
 local bad = {}
@@ -269,7 +269,7 @@ return bad`
 		for _, s := range a.sampled() {
 			v, err := s.Try("EVAL_RO", script, 0, (longest + 2*time.Second).Milliseconds())
 			if err != nil {
-				continue // it is down
+				continue // the server is down
 			}
 			samples.Add(1)
 			if bad := v.([]any); len(bad) > 0 {
@@ -281,8 +281,8 @@ return bad`
 	}
 }
 
-// leftovers waits until nothing is left but fences, markers and receipts: claims that could
-// not be withdrawn end with their TTL.
+// leftovers waits until only fence keys, markers and receipts remain. Claims that could not be
+// withdrawn must expire with their TTL.
 func (a *arena) leftovers(wrong func(string, ...any)) {
 	var left []string
 	for end := time.Now().Add(ttl + patience); ; time.Sleep(20 * ms) {

@@ -10,9 +10,10 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// BenchmarkAPrivateServer delays each request to Redis by 1 ms. It measures the time from the import
-// of a package to its first lock, and the rate of a free key beside the Lock of redis-py. An operation
-// is a new process of each language. The figures are medians, so give it -benchtime 9x.
+// BenchmarkAPrivateServer measures the packages with 1 ms of latency on each request to Redis. It
+// reports the time from importing a package to its first lock, and the uncontended lock rate compared
+// with redis-py's Lock. Each iteration starts a new process for each language. The figures are
+// medians, so run it with -benchtime 9x.
 func BenchmarkAPrivateServer(b *testing.B) {
 	const firstInNode = `const began = performance.now();
 		const { Client } = await import("pawlock");

@@ -22,25 +22,25 @@ import (
 
 const (
 	prize      = "contest"
-	contestTTL = 3 * time.Second // a lease that a stall ends is one more fault
+	contestTTL = 3 * time.Second // if a stall makes a lease expire, that is just another fault
 )
 
-// A turn is a lock as its holder sees it.
+// A turn is one hold of the lock, as its holder sees it.
 type turn struct {
 	token uint64
 	valid func() bool
 	end   func()
 }
 
-// A rival competes for the prize through a wire of its own.
+// A rival is a client that competes for the key named prize, through its own proxy.
 type rival struct {
 	name    string
 	wire    *testserver.Proxy
 	acquire func() (turn, error)
 }
 
-// Each rival is cut off once while it holds the key, and works on for as long as it believes in
-// its lease. Meanwhile answers get lost, and the server is killed.
+// Each rival is disconnected once while it holds the key, and keeps working for as long as it
+// considers its lease valid. Meanwhile responses are dropped, and the server is killed.
 func TestGoPythonNodeAndTheProgramCompete(t *testing.T) {
 	t.Parallel()
 	store := startOnRedis(t)
@@ -82,11 +82,11 @@ func TestGoPythonNodeAndTheProgramCompete(t *testing.T) {
 
 type contest struct {
 	resource   history.Resource
-	unfinished atomic.Int64 // rivals that lack turns
+	unfinished atomic.Int64 // the number of rivals that have not had enough turns
 }
 
-// play records the turns of r. A turn counts until just before the last question that r answered
-// with "valid", so a slow test can only make it shorter.
+// play makes r acquire the key repeatedly, and records its turns. A turn is recorded as ending just
+// before the last validity check that succeeded, so a slow test can only make it shorter.
 func (c *contest) play(t *testing.T, r rival) {
 	const cutAt, enough = 3, 10
 	h := c.resource.History
@@ -107,7 +107,7 @@ func (c *contest) play(t *testing.T, r rival) {
 		steps := 3
 		if n == cutAt {
 			r.wire.Blackhole()
-			steps = 1000 // longer than any TTL here
+			steps = 1000 // takes longer than any TTL in this test
 		}
 		for asked := time.Now(); steps > 0 && held.valid(); asked = time.Now() {
 			h.Renewed(hold, asked, 0)
@@ -165,14 +165,14 @@ func goRival(t *testing.T, store string) rival {
 	}}
 }
 
-// programRival runs a command that believes in its lease while it lives. pawl run has to stop it,
-// so --kill-after must outlast a stall.
+// programRival is a rival that uses pawl run. Its command assumes that the lease is valid for as long
+// as the command is alive. pawl run must stop it in time, so --kill-after must be longer than a stall.
 func programRival(t *testing.T, store string) rival {
 	wire := testserver.StartProxy(t, strings.TrimPrefix(store, "redis://"))
 	return rival{"pawl run", wire, func() (turn, error) {
 		cmd := exec.CommandContext(t.Context(), pawl, "run", "--url", "redis://"+wire.Addr, "--ttl=12s", "--kill-after=4s", "--wait=1m",
 			prize, "sh", "-c", "echo $PAWL_FENCE; exec cat")
-		in, _ := cmd.StdinPipe() // Start would fail too
+		in, _ := cmd.StdinPipe() // if this fails, so does Start
 		out, _ := cmd.StdoutPipe()
 		if err := cmd.Start(); err != nil {
 			return turn{}, err

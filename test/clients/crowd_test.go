@@ -16,7 +16,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// On a quiet machine, -ttl=15s -rounds=12 shows that the renewals also come in time.
+// On an idle machine, -ttl=15s -rounds=12 also shows that the renewals arrive in time.
 var (
 	ttl    = flag.Duration("ttl", time.Hour, "of each lock of a crowd")
 	rounds = flag.Int64("rounds", 1, "how often each client of a crowd renews its lock")
@@ -27,16 +27,16 @@ const (
 	renewEvery = 5 * time.Second
 )
 
-// errLost says that a client has lost its lock, by its own clock or by that of the store.
+// errLost means that a client's lease has expired on its own clock, or was lost in the store.
 var errLost = errors.New("lost")
 
-// A crowd are clients in other processes, each with a lock of its own.
+// A crowd simulates many HTTP clients, each with its own lock.
 type crowd struct {
-	urls     []string // of the servers, which take turns
+	urls     []string // the servers' URLs, used round-robin
 	turn     atomic.Int64
 	renewals atomic.Int64
 	repeated atomic.Int64
-	least    atomic.Int64 // the least that was left of a lease when it was renewed, in milliseconds
+	least    atomic.Int64 // the shortest time that remained on a lease at its renewal, in milliseconds
 }
 
 func newCrowd(urls ...string) *crowd {
@@ -50,7 +50,7 @@ func (c *crowd) send(client *http.Client, op string, body any) (grant, error) {
 	return send(client, c.urls[int(c.turn.Add(1))%len(c.urls)], op, body)
 }
 
-// hold acquires the lock key, holds it until done, and releases it.
+// hold acquires key, renews it until done is closed, and releases it.
 func (c *crowd) hold(key string, ready *sync.WaitGroup, done <-chan struct{}) error {
 	// Each client has its own connections. A shared pool would dial spare ones, and the server closes
 	// those after 10 s without a request, perhaps just when a release uses one.
@@ -60,7 +60,7 @@ func (c *crowd) hold(key string, ready *sync.WaitGroup, done <-chan struct{}) er
 	claim := map[string]any{"key": key, "ttl_ms": ttl.Milliseconds(), "id": fmt.Sprintf("%032x", rand.Uint64())}
 	sent := time.Now()
 	held, err := c.send(client, "acquire", claim)
-	for began := sent; err != nil && time.Since(began) < hung; { // all come at once
+	for began := sent; err != nil && time.Since(began) < hung; { // retry, because all clients arrive at the same time
 		sent = time.Now()
 		held, err = c.send(client, "acquire", claim)
 	}
@@ -70,7 +70,7 @@ func (c *crowd) hold(key string, ready *sync.WaitGroup, done <-chan struct{}) er
 	}
 	ends := sent.Add(time.Duration(held.Waited+held.Left) * time.Millisecond)
 	handle := map[string]any{"handle": held.Handle}
-	for wait := rand.N(renewEvery); ; { // they don't keep step
+	for wait := rand.N(renewEvery); ; { // stagger the clients' renewals
 		select {
 		case <-done:
 			if _, err := c.send(client, "release", handle); err != nil {
@@ -126,7 +126,7 @@ func startOnRedis(t *testing.T) string {
 	return "redis://" + testserver.StartRedis(t, testserver.RedisOptions{}).Addr
 }
 
-// awaitRenewals waits until so many more renewals have succeeded.
+// awaitRenewals waits until n more renewals have succeeded.
 func (c *crowd) awaitRenewals(t *testing.T, n int64) {
 	t.Helper()
 	goal := c.renewals.Load() + n

@@ -11,7 +11,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// blocks returns the code of a page in a language that begins with begin, at least one block.
+// blocks returns the code blocks of a documentation page that are in the language lang and start with
+// begin. It fails the test if there is none.
 func blocks(t testing.TB, page, lang, begin string) (found []string) {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/" + page)
@@ -29,7 +30,8 @@ func blocks(t testing.TB, page, lang, begin string) (found []string) {
 	return found
 }
 
-// change replaces what the tests need to be different, and fails if the text has it no more.
+// change applies replacements, given as pairs of old and new text, to a code sample. It fails the test
+// if the sample no longer contains an old text.
 func change(t *testing.T, text string, pairs ...string) string {
 	t.Helper()
 	for i := 0; i < len(pairs); i += 2 {

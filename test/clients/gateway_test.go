@@ -20,16 +20,17 @@ import (
 	"github.com/pawlock/pawl/serve"
 )
 
-// A gateway is a reverse proxy that has a server under a sub-path, and spoils chosen requests.
+// A gateway is a reverse proxy that exposes a server under a sub-path, and injects faults into
+// selected requests.
 type gateway struct {
 	URL string
 
 	mu     sync.Mutex
-	faults map[string][]fault // guarded by mu; for the next requests, by operation
+	faults map[string][]fault // guarded by mu; by operation, the faults for its next requests
 	counts map[string]int     // guarded by mu
 }
 
-// A fault handles a request in place of server.
+// A fault handles a request instead of server, which it may call.
 type fault func(w http.ResponseWriter, r *http.Request, server http.Handler)
 
 func startGateway(t *testing.T, target string) *gateway {
@@ -92,7 +93,7 @@ func halveAnswer(w http.ResponseWriter, r *http.Request, server http.Handler) {
 	_, _ = w.Write(answer.Body.Next(answer.Body.Len() / 2))
 }
 
-// halveRequest ends the body early, which the server treats like a sender that has stalled.
+// halveRequest sends a truncated request body, which the server treats like a stalled sender.
 func halveRequest(target string) fault {
 	return func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
 		c, err := net.Dial("tcp", strings.TrimPrefix(target, "http://"))
@@ -112,7 +113,7 @@ func halveRequest(target string) fault {
 }
 
 func sendTwice(w http.ResponseWriter, r *http.Request, server http.Handler) {
-	body, _ := io.ReadAll(r.Body) // or the server refuses it
+	body, _ := io.ReadAll(r.Body) // after a read error, the server rejects the body
 	for _, to := range []http.ResponseWriter{httptest.NewRecorder(), w} {
 		again := r.Clone(r.Context())
 		again.Body = io.NopCloser(bytes.NewReader(body))
@@ -120,7 +121,7 @@ func sendTwice(w http.ResponseWriter, r *http.Request, server http.Handler) {
 	}
 }
 
-// stoppingServer answers as a server does after SIGTERM.
+// stoppingServer responds like a server that has received SIGTERM.
 func stoppingServer(t *testing.T) fault {
 	h, err := serve.New(memory.New(nil), nil)
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// No greenlet runs during a call of C or a busy loop. The renewals go on, over TLS too, and
-// start a new private server.
+// No greenlet runs during a C call or a busy loop. Renewals must continue anyway, over TLS too, and
+// must restart a private server that was killed.
 func TestRenewalsGoOnBesideGreenThreads(t *testing.T) {
 	t.Parallel()
 	redis, certs := testserver.SharedRedis(t), testserver.NewCertificates(t)

@@ -14,7 +14,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// documented is the store of the samples.
+// documented is the store URL in the manual's code samples.
 const documented = "redis://localhost:6379"
 
 func nodeModule(t *testing.T, code string) *exec.Cmd {
@@ -52,7 +52,8 @@ func TestTheProgramsOfTheDocument(t *testing.T) {
 	}
 }
 
-// oldestTypeScript checks code and the types of the package, and returns the command that runs it.
+// oldestTypeScript compiles code with the oldest supported TypeScript, which also checks the package's
+// types. It returns the command that runs the result.
 func oldestTypeScript(t *testing.T, code string) *exec.Cmd {
 	tsc := node(t, npmPackage(t, "clients-users", "typescript/bin/tsc"), "--strict", "--target", "es2022", "--lib", "es2022", "--module", "node16",
 		"--typeRoots", npmPackage(t, "clients", "@types"), "--types", "node", "--skipDefaultLibCheck", "pay.mts")
@@ -63,7 +64,7 @@ func oldestTypeScript(t *testing.T, code string) *exec.Cmd {
 	return run
 }
 
-// An old worker and a new one take turns, whichever comes first.
+// A worker with the old library and one with pawl exclude each other, whichever locks first.
 func TestTheStepsFromAnotherLock(t *testing.T) {
 	t.Parallel()
 	sample := func(t *testing.T, lang, begin, store string, pairs ...string) string {
@@ -71,7 +72,7 @@ func TestTheStepsFromAnotherLock(t *testing.T) {
 	}
 	type worker struct {
 		start func() *exec.Cmd
-		busy  string // what it prints if the key is taken
+		busy  string // what the worker prints if the key is held
 	}
 	for name, workers := range map[string]func(*testing.T, string) [2]worker{
 		"redis-py": func(t *testing.T, store string) [2]worker {
@@ -154,8 +155,8 @@ def pay(): print("paying", flush=True); input()
 	}
 }
 
-// The task finds its key taken and comes back. Then it waits in a query of psycopg2, which stops
-// all greenlets, until the test has seen a renewal.
+// The task finds its key held, and is retried. Then it blocks in a psycopg2 query, which stops all
+// greenlets, until the test has seen a renewal.
 func TestTheRecipeForCelery(t *testing.T) {
 	t.Parallel()
 	for _, pool := range []string{"prefork", "gevent"} {

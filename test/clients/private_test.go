@@ -17,8 +17,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A launcher is a script that the packages start in place of pawl. It notes each start, and lets
-// the servers put their sockets into a directory of their own.
+// A launcher is a wrapper script that the packages start instead of pawl. It logs each start, and
+// gives the servers a separate directory for their sockets.
 type launcher struct {
 	t            *testing.T
 	path, tmpdir string
@@ -26,13 +26,14 @@ type launcher struct {
 
 func newLauncher(t *testing.T) launcher {
 	t.Helper()
-	dir, err := os.MkdirTemp("/tmp", "launcher") // t.TempDir is too long for a socket
+	dir, err := os.MkdirTemp("/tmp", "launcher") // t.TempDir is too long for a socket path
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	l := launcher{t, filepath.Join(dir, "pawl"), dir}
-	// A shell writes the file. If we did, a child that another test starts could keep it open for writing.
+	// Let a shell write the file. If this process did, a child that another test forks could inherit
+	// the open file, and the script could not be executed while it is open for writing.
 	script := fmt.Sprintf("#!/bin/sh\necho $$ \"$@\" >>\"$0.starts\"\nTMPDIR=%s exec %s \"$@\"\n", dir, pawl)
 	output(t, exec.Command("sh", "-c", `printf %s "$1" >"$0" && chmod +x "$0"`, l.path, script))
 	return l
@@ -53,18 +54,18 @@ func (l launcher) last() (pid int, args string) {
 	return pid, args
 }
 
-// socket returns the socket of the only server, once all others have removed theirs.
+// socket waits until exactly one server has a socket, and returns its path.
 func (l launcher) socket() (path string) {
 	l.t.Helper()
 	polltest.Until(l.t, "one socket", func() bool {
-		found, _ := filepath.Glob(filepath.Join(l.tmpdir, "pawl-*", "socket")) // the pattern is sound
+		found, _ := filepath.Glob(filepath.Join(l.tmpdir, "pawl-*", "socket")) // the pattern is valid
 		path = strings.Join(found, "")
 		return len(found) == 1
 	})
 	return path
 }
 
-// kill ends the last server as a crash would, and returns when it takes no connection.
+// kill kills the most recent server with SIGKILL, and waits until it refuses connections.
 func (l launcher) kill() {
 	l.t.Helper()
 	socket := l.socket()
@@ -81,7 +82,7 @@ func (l launcher) kill() {
 	})
 }
 
-// guardedStore returns the URL of a Redis that wants the password secret.
+// guardedStore returns the URL of a Redis server that requires the password "secret".
 func guardedStore(t *testing.T) string {
 	return testserver.Shared(t, "Redis with a password", func(t testing.TB) string {
 		r := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -103,7 +104,7 @@ func lifeOfAPrivateServer(s scene) {
 		s.Errorf("got %v and %v for the directory of the socket, want the mode 0700", info, err)
 	}
 
-	// A terminal sends its signals to a process group.
+	// A terminal sends its signals to a whole process group, so the server must not be in the worker's.
 	if group, err := syscall.Getpgid(pid); err != nil || group == w.cmd.Process.Pid {
 		s.Errorf("got the process group %d and %v, want another one than that of the worker", group, err)
 	}
@@ -137,7 +138,7 @@ func killedPrivateServer(s scene) {
 	waiter.want("held")
 	renewed.leave()
 
-	// The store has lost a lock, and its release finds no server.
+	// The store has lost the lock, and the private server is dead when the worker releases it.
 	waiter.do("leave", "until", l.path+".go").want("blocked")
 	s.erase()
 	l.kill()
@@ -145,7 +146,7 @@ func killedPrivateServer(s scene) {
 	waiter.want("LockLostError")
 }
 
-// These waits have no limit, and end with the words of the program.
+// These acquires have no timeout, but must still fail, with the error message of pawl serve.
 func wrongStore(s scene) {
 	wire, url := s.proxied()
 	wire.Refuse()
@@ -171,7 +172,7 @@ func missingPassword(s scene) {
 	}
 }
 
-// Some stores tie a lock to a session or to an open file, and these end with the server.
+// Some stores tie a lock to a session or an open file, which is closed when the private server dies.
 func TestALockOutlivesItsPrivateServerOnEachStore(t *testing.T) {
 	t.Parallel()
 	for name, open := range map[string]func(*testing.T) string{

@@ -19,7 +19,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// TTLs in milliseconds. A short one runs out in a test, and outlasts a stall of five seconds.
+// TTLs in milliseconds. The short one can expire during a test, but survives a stall of five seconds.
 const (
 	short = 9000
 	long  = 3_600_000
@@ -105,7 +105,8 @@ func tryAndWait(s scene) {
 	takeTurns(s, token, second)
 }
 
-// The second waiter sends several requests, and stays ahead of the third, which sends one.
+// The second waiter needs several requests for its wait. It must keep its place ahead of the third,
+// which needs only one.
 func aLongWait(s scene) {
 	g := startGateway(s.T, s.url)
 	w := s.worker(s.url)
@@ -124,8 +125,8 @@ func aLongWait(s scene) {
 	takeTurns(s, token, second, third)
 }
 
-// takeTurns lets each waiter hold the key alone. Any may be next: the store passes over a waiter
-// that stalls for a second.
+// takeTurns checks that each waiter gets the key alone, with a higher token. It accepts any order,
+// because the store skips a waiter that stalls for a second.
 func takeTurns(s scene, last uint64, waiters ...*block) {
 	s.Helper()
 	woke := func(b *block) bool { return len(b.events) > 0 }
@@ -141,7 +142,7 @@ func takeTurns(s scene, last uint64, waiters ...*block) {
 	}
 }
 
-// wantBusy runs the program, which must find its lock taken.
+// wantBusy runs the CLI, and checks that it finds the lock held.
 func wantBusy(s scene, args ...string) {
 	s.Helper()
 	out, err := exec.Command(pawl, append(args, "--url", s.store, s.key, "true")...).CombinedOutput()
@@ -207,7 +208,7 @@ func hundredsOfLocks(s scene) {
 	}
 }
 
-// There are more waiters than a pool of asyncio has threads.
+// There are more waiters than an asyncio thread pool has threads.
 func manyWantOneKey(s scene) {
 	w := s.worker(s.target)
 	holder := w.ask(s.key, "ttl", long)
@@ -234,7 +235,7 @@ func cancelledAcquire(s scene) {
 }
 
 func cancelledOnTheWay(s scene) {
-	// The store has granted a period, and the client does not know it.
+	// The store has granted a period, but the response does not reach the client.
 	g := startGateway(s.T, s.url)
 	g.spoil("acquire", withholdAnswer)
 	waiter := s.worker(g.URL).ask(s.key, "every", long, "ttl", long, "wait", long, "cancellable", true)
@@ -242,11 +243,11 @@ func cancelledOnTheWay(s scene) {
 	waiter.do("cancel").want("cancelled")
 	s.await(0, 0)
 
-	// A proxy passes the request on only after the client has withdrawn it.
+	// A proxy forwards the acquire only after the client has withdrawn it.
 	arrived, granted := make(chan *http.Request, 1), make(chan int, 1)
 	g = startGateway(s.T, s.url)
 	g.spoil("acquire", func(_ http.ResponseWriter, r *http.Request, _ http.Handler) {
-		body, _ := io.ReadAll(r.Body) // or it is not granted
+		body, _ := io.ReadAll(r.Body) // after a read error, the test fails because there is no grant
 		late := r.Clone(s.Context())
 		late.Body = io.NopCloser(bytes.NewReader(body))
 		arrived <- late
@@ -278,7 +279,8 @@ func askedAndForced(s scene) {
 	other.leave()
 }
 
-// The holder is told, and the key stays taken until it has stopped its work.
+// At max_hold, the holder is notified of a loss, but the key stays held until the holder has stopped
+// its work.
 func longestHold(s scene) {
 	b := s.worker(s.target).hold(s.key, "ttl", long, "max_hold", short)
 	b.awaitLoss()
@@ -287,7 +289,7 @@ func longestHold(s scene) {
 	s.await(0, 0)
 }
 
-// Each lock has its own deadline, also after a nested lock has come and gone.
+// Each lock keeps its own deadline, even after a nested lock was acquired and released.
 func stoppedServer(s scene) {
 	near := start(s.T, s.store)
 	w, newcomer := s.worker(near.URL), s.worker(near.URL)
@@ -334,7 +336,7 @@ func restartedServer(s scene) {
 	renewed.leave()
 }
 
-// The shared server, or the store of the private one, answers nothing.
+// The shared server, or the private server's store, stops responding.
 func silence(s scene) {
 	wire, url := s.proxied()
 	w := s.worker(url)
@@ -364,7 +366,8 @@ func lostAnswers(s scene) {
 	renewed.leave()
 }
 
-// The store has lost the lock, and only the release can tell. Its first tries reach no store.
+// The store has lost the lock, which only the release can detect. The first attempts to release don't
+// reach the store.
 func lossAtARelease(s scene) {
 	g := startGateway(s.T, s.url)
 	w := s.worker(g.URL)
@@ -373,17 +376,19 @@ func lossAtARelease(s scene) {
 	g.spoil("release", errorPage(429), halveRequest(s.url), stoppingServer(s.T))
 	b.do("leave").want("LockLostError")
 
-	// This try may have arrived, but the store knows of a forced release.
+	// After a 502, the first attempt may have succeeded, but the store has a record of the forced
+	// release.
 	b = w.hold(s.key, "ttl", long)
 	s.force()
 	g.spoil("release", errorPage(502))
 	s.wantText(b.do("leave").want("LockLostError"), "stuck since noon")
 
-	// A proxy sends a release twice, and the lock was sound.
+	// A proxy duplicates the release of a lock that was still held. That is not a loss.
 	g.spoil("release", sendTwice)
 	w.hold(s.key, "ttl", long).leave()
 
-	// The server restarts while the work blocks the worker, which still has its idle connection.
+	// The server restarts while the worker is blocked in its work, and still has an idle connection to
+	// the old process.
 	near := start(s.T, s.store)
 	b = s.worker(near.URL).hold(s.key, "ttl", long)
 	file := filepath.Join(s.TempDir(), "go on")
@@ -395,7 +400,8 @@ func lossAtARelease(s scene) {
 	b.want("LockLostError")
 }
 
-// Python renews in threads and keeps the lock. Node loses it, and knows before any timer fires.
+// Python renews in threads, and keeps the lock. Node loses it, and must detect that before any timer
+// fires.
 func blockedEventLoop(s scene) {
 	b := s.worker(s.target).hold(s.key, "ttl", short)
 	file := filepath.Join(s.TempDir(), "go on")

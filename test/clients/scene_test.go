@@ -14,18 +14,19 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// A scene is what a scenario plays with. Its methods act on the shared server, which never fails.
+// A scene is the fixture of a scenario. Its methods use the shared server, into which no faults are
+// injected.
 type scene struct {
 	*testing.T
 	flavour string
 	redis   *testserver.Redis
 	store   string // the URL of redis
-	url     string // of the shared server
-	target  string // what the workers get: url, or store for a private server
-	key     string // no other scene has a key that begins so
+	url     string // the shared server's URL
+	target  string // the workers' URL: url, or store to get a private server
+	key     string // also a key prefix that no other scene uses
 }
 
-// proxied returns a proxy in front of the target, and the URL that leads through it.
+// proxied starts a proxy in front of the target, and returns it with the URL to connect through it.
 func (s scene) proxied() (*testserver.Proxy, string) {
 	scheme, address, _ := strings.Cut(s.target, "://")
 	wire := testserver.StartProxy(s.T, address)
@@ -37,7 +38,7 @@ func (s scene) worker(url string) *worker {
 	return startWorker(s.T, s.flavour, object{"url": url})
 }
 
-// take waits until it holds key.
+// take waits for key, and acquires it through the shared server.
 func (s scene) take(key string) {
 	s.Helper()
 	polltest.UntilNil(s.T, "the lock "+key, func() error {
@@ -62,7 +63,7 @@ func (s scene) state(key string) (state lockState) {
 	return state
 }
 
-// await waits until the key of s has so many holders and waiters.
+// await waits until the scene's key has the given numbers of holders and waiters.
 func (s scene) await(holders, waiters int) (state lockState) {
 	s.Helper()
 	polltest.Until(s.T, "the right number of holders and waiters", func() bool {
@@ -80,7 +81,7 @@ func (s scene) force() {
 	}
 }
 
-// erase lets the store forget the lock of s, as a failover does.
+// erase deletes the scene's lock from the store, as a failover may.
 func (s scene) erase() {
 	s.Helper()
 	if n := s.redis.Do("DEL", "lock:"+s.key); fmt.Sprint(n) != "1" {
@@ -94,7 +95,7 @@ func awaitRenewal(t *testing.T, redis *testserver.Redis, ttl int, keys ...string
 	c, began := redis.Client(), time.Now()
 	for _, key := range keys {
 		polltest.Until(t, "a renewal of "+key, func() bool {
-			passed := time.Since(began).Milliseconds() // before the request, so a pause can only make it too small
+			passed := time.Since(began).Milliseconds() // measured before the request, so a stall can only make it too small
 			answer, err := c.Do(t.Context(), "PTTL", "lock:"+key)
 			left, _ := answer.(int64)
 			if left <= 0 {

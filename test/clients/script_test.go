@@ -14,22 +14,22 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A script is a running program of a user, which prints how far it is.
+// A script is a running user program that prints its progress.
 type script struct {
 	t     *testing.T
 	input io.Writer
 	out   *testserver.Output
 	ended atomic.Bool
-	err   error // is set before ended
+	err   error // the result of Wait, set before ended
 }
 
 func startScript(t *testing.T, cmd *exec.Cmd) *script {
 	t.Helper()
 	s := &script{t: t, out: new(testserver.Output)}
-	s.input, _ = cmd.StdinPipe() // Start would fail too
+	s.input, _ = cmd.StdinPipe() // if this fails, so does Start
 	cmd.Stdout, cmd.Stderr = s.out, s.out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // also its forks
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // also kills its forks
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func startScript(t *testing.T, cmd *exec.Cmd) *script {
 		s.ended.Store(true)
 	}()
 	t.Cleanup(func() {
-		for !s.ended.Load() { // the context of the test has killed it
+		for !s.ended.Load() { // cancelling the test's context has killed it
 			time.Sleep(time.Millisecond)
 		}
 		if t.Failed() {
@@ -57,10 +57,10 @@ func (s *script) await(text string) {
 	}
 }
 
-// proceed sends s a line.
+// proceed writes a line to the script's standard input.
 func (s *script) proceed() { fmt.Fprintln(s.input) }
 
-// succeeds waits for the end of s.
+// succeeds waits until s exits, and fails the test unless it succeeded.
 func (s *script) succeeds() {
 	s.t.Helper()
 	polltest.Until(s.t, "the end of the script", s.ended.Load)

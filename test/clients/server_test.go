@@ -19,10 +19,10 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// hung is how long a test waits for what has to come.
+// hung is the timeout for events that must happen eventually.
 const hung = 2 * time.Minute
 
-// pawl is the path of the program.
+// pawl is the path of the CLI binary.
 var pawl string
 
 func TestMain(m *testing.M) {
@@ -44,7 +44,7 @@ func run(m *testing.M) int {
 		return 1
 	}
 	os.Setenv("PATH", dir+string(os.PathListSeparator)+os.Getenv("PATH")) // for private servers
-	os.Unsetenv("PYTHONDONTWRITEBYTECODE")                                // or each Python compiles the package again
+	os.Unsetenv("PYTHONDONTWRITEBYTECODE")                                // otherwise each Python process recompiles the package
 	return testserver.Run(m)
 }
 
@@ -67,11 +67,11 @@ func start(t *testing.T, url string, args ...string) *server {
 			t.Logf("log of the server:\n%s", s.log)
 		}
 	})
-	s.again("127.0.0.1:" + testserver.FreePort(t)) // it stays ours while the server is down
+	s.again("127.0.0.1:" + testserver.FreePort(t)) // the port stays reserved while the server is down
 	return s
 }
 
-// again starts the server at address, after a kill.
+// again starts or restarts the server on address.
 func (s *server) again(address string) {
 	s.t.Helper()
 	began := len(s.log.String())
@@ -86,13 +86,13 @@ func (s *server) again(address string) {
 	})
 }
 
-// kill ends the server as a crash would.
+// kill kills the server with SIGKILL, to simulate a crash.
 func (s *server) kill() {
 	_ = s.cmd.Process.Kill()
 	_ = s.cmd.Wait()
 }
 
-// A grant is the answer to an acquire or a renewal.
+// A grant is the response to an acquire or a renewal.
 type grant struct {
 	Token  uint64
 	Left   int64 `json:"left_ms"`
@@ -100,7 +100,7 @@ type grant struct {
 	Handle string
 }
 
-// A statusError is an answer that is not 200.
+// A statusError is a response whose status is not 200.
 type statusError struct {
 	status int
 	text   string
@@ -108,7 +108,7 @@ type statusError struct {
 
 func (e *statusError) Error() string { return fmt.Sprintf("%d %s", e.status, e.text) }
 
-// status returns the status that err tells of, and 0 if there was no answer.
+// status returns the HTTP status in err, or 0 if there was no response.
 func status(err error) int {
 	var answered *statusError
 	if errors.As(err, &answered) {

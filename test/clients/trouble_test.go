@@ -14,7 +14,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// get returns the answer to a GET, without the times in it.
+// get sends a GET request, and returns the status and the body. It sets the durations in the body to
+// 0.
 func get(t *testing.T, url string, header ...string) (int, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
@@ -36,8 +37,8 @@ func get(t *testing.T, url string, header ...string) (int, string) {
 	return resp.StatusCode, regexp.MustCompile(`"(left|age|since|ago)_ms":[0-9]+`).ReplaceAllString(string(answer), `"$1_ms":0`)
 }
 
-// Two servers behind a load balancer know the same: what one has granted, the other shows,
-// renews and breaks.
+// Two servers behind a load balancer share their state. A lock that one has granted can be inspected,
+// renewed and force-released through the other.
 func TestTwoServersAnswerAlike(t *testing.T) {
 	t.Parallel()
 	redis := startOnRedis(t)
@@ -48,7 +49,7 @@ func TestTwoServersAnswerAlike(t *testing.T) {
 	}
 	for _, path := range []string{"/v1/lock?key=k", "/v1/locks", "/v1/locks?prefix=other", "/v1/lock?key="} {
 		status, want := get(t, a+path)
-		polltest.Until(t, path+" is the same on both servers", func() bool { // a list may be a second old
+		polltest.Until(t, path+" is the same on both servers", func() bool { // a list may be up to a second old
 			status2, got := get(t, b+path)
 			_, want = get(t, a+path)
 			return got == want && status2 == status
@@ -71,7 +72,7 @@ func TestTwoServersAnswerAlike(t *testing.T) {
 	}
 }
 
-// Clients that send a byte now and then must not keep the others waiting, and are cut off.
+// Clients that trickle their requests must not delay the others, and must be disconnected.
 func TestSlowClientsDelayNobody(t *testing.T) {
 	t.Parallel()
 	s := start(t, "file://"+t.TempDir())
@@ -107,7 +108,7 @@ func TestSlowClientsDelayNobody(t *testing.T) {
 		t.Logf("acquired and released in %v", time.Since(began))
 	}
 	for i, c := range slow {
-		go func() { // a byte each second is not enough
+		go func() { // sending a byte each second must not keep the connection open
 			for {
 				if _, err := io.WriteString(c, " "); err != nil {
 					return
@@ -123,8 +124,7 @@ func TestSlowClientsDelayNobody(t *testing.T) {
 	}
 }
 
-// A page of another site can reach a server on this machine, through the browser of somebody
-// who works here.
+// A web page from another site can reach a local server through the user's browser.
 func TestPagesOfOtherSitesAreRefused(t *testing.T) {
 	t.Parallel()
 	s := start(t, "file://"+t.TempDir())

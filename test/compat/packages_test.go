@@ -15,7 +15,7 @@ func TestTheSurfaceOfThePackagesStays(t *testing.T) {
 	last := lastRelease(t)
 	for language, tt := range map[string]struct {
 		command func(t *testing.T, source string) *exec.Cmd
-		facts   []string // of each release
+		facts   []string // a sample that every release's surface must contain
 	}{
 		"python": {describePython, []string{
 			"LockHeldError is a PawlError", "Client.mutex has ttl=30", "Client.semaphore takes slots in place 1",
@@ -61,7 +61,7 @@ func typescript(t *testing.T) string {
 	return dir
 }
 
-// surfaceOf returns the lines that cmd prints.
+// surfaceOf runs cmd, and returns a surface with one fact for each line of its output.
 func surfaceOf(t *testing.T, cmd *exec.Cmd) surface {
 	t.Helper()
 	out, err := cmd.CombinedOutput()

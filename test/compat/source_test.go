@@ -16,7 +16,8 @@ import (
 	"testing"
 )
 
-// Some variables and fields appear only in rare runs, so these are read from the source.
+// Some environment variables and JSON fields appear only in rare situations, so these functions find
+// them in the source code.
 
 // inspect calls f for each node of the product's Go files in dir.
 func inspect(t *testing.T, dir string, f func(file string, n ast.Node)) {
@@ -61,9 +62,9 @@ type object struct {
 	fields surface
 }
 
-// basicTypes returns a function that tells how JSON writes a type of a file: as a predeclared
-// type, or "" if otherwise. A type such as "type integer int64" is written as an int64, unless it
-// has a method that writes it.
+// basicTypes returns a function that gives the predeclared type as which JSON encodes typ, a type that
+// is used in file, or "" if there is none. For example, "type integer int64" is encoded as an int64,
+// unless it has its own marshal method.
 func basicTypes(t *testing.T, dir string) func(file string, typ ast.Expr) string {
 	id := func(file string, typ ast.Expr) string {
 		return filepath.Dir(file) + "." + strings.TrimPrefix(types.ExprString(typ), "*")
@@ -121,8 +122,8 @@ func objectsIn(t *testing.T, dir string) (all []object) {
 	return all
 }
 
-// missingFields returns the JSON fields of the source old that the source later lacks. A struct
-// may move and get another name, so each is compared with the one that is most like it.
+// missingFields returns the JSON fields that exist in the source tree old, but not in later. A struct
+// may have been moved or renamed, so each is compared with its closest match.
 func missingFields(t *testing.T, old, later string) (missing []string) {
 	candidates := objectsIn(t, later)
 	for _, o := range objectsIn(t, old) {

@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 		chromedp.WSURLReadTimeout(3*time.Minute),
 		// No flag turns off all requests of Chromium to Google, so let it find no host but ours.
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"), chromedp.Flag("no-proxy-server", true),
-		chromedp.ExecPath("chromium"), chromedp.NoSandbox)...) // its sandbox does not work as root
+		chromedp.ExecPath("chromium"), chromedp.NoSandbox)...) // the sandbox does not work as root
 	ctx, end := chromedp.NewContext(ctx)
 	browser = ctx
 	code := m.Run()
@@ -49,13 +49,13 @@ type site struct {
 	stop     func()
 }
 
-// urls name the stores of the sites, by their kinds.
+// urls are the store URLs that the dashboard shows, by backend name.
 var urls = map[string]string{"redis": "redis://locks.example.com:6379/0"}
 
 func start(t *testing.T, b driver.Backend, role serve.Role) *site {
 	t.Helper()
 	testserver.Require(t, "chromium", "chromium")
-	if err := chromedp.Do(browser); err != nil { // starts it
+	if err := chromedp.Do(browser); err != nil { // starts the browser on first use
 		t.Fatal(err)
 	}
 	h, err := serve.New(b, &serve.Options{StoreURL: urls[b.Traits().Name], Authorize: func(*http.Request) (string, serve.Role) { return "ops", role }, Log: slog.New(slog.DiscardHandler)})
@@ -76,7 +76,7 @@ func start(t *testing.T, b driver.Backend, role serve.Role) *site {
 	return s
 }
 
-// hold has a process take key, or wait for it. It never renews its claim.
+// hold acquires key for a holder with this label, or queues for it. The claim is never renewed.
 func (s *site) hold(t *testing.T, key, label string, ttl time.Duration) driver.Claim {
 	t.Helper()
 	c := driver.Claim{Key: key, ID: driver.NewIdentity(label).Next(), Label: label, Weight: 1, Capacity: 1, TTL: ttl, Queue: true}
@@ -84,7 +84,7 @@ func (s *site) hold(t *testing.T, key, label string, ttl time.Duration) driver.C
 	return c
 }
 
-// share is hold for one of so many slots.
+// share is like hold, but acquires one of the key's slots.
 func (s *site) share(t *testing.T, key, label string, slots int) {
 	t.Helper()
 	s.ask(t, driver.Claim{Key: key, ID: driver.NewIdentity(label).Next(), Label: label, Weight: 1, Capacity: slots, TTL: time.Hour, Queue: true})
@@ -110,19 +110,19 @@ func (s *site) holder(t *testing.T, key string) string {
 	return state.Holders[0].Label
 }
 
-// A tab shows the page of a site.
+// A tab is a browser tab that shows a site's dashboard.
 type tab struct {
 	t   *testing.T
 	ctx context.Context
 }
 
-// open opens a tab in which time runs faster than here. If the page writes to the console,
-// the test fails, unless the message is expected. So it does if the page breaks its
+// open opens a tab whose timers and clock are sped up by the factor faster. The test fails if the page
+// writes a console message that is not in expected, which includes violations of its
 // Content-Security-Policy.
 func (s *site) open(t *testing.T, query string, faster int, expected ...string) *tab {
 	t.Helper()
 	ctx, end := chromedp.NewContext(browser)
-	ctx, stop := context.WithTimeout(ctx, 5*time.Minute) // bounds a hang
+	ctx, stop := context.WithTimeout(ctx, 5*time.Minute) // in case the browser hangs
 	messages, read := chromedp.Console(ctx), make(chan struct{})
 	go func() {
 		defer close(read)
@@ -170,23 +170,23 @@ func (p *tab) do(steps ...chromedp.Action[chromedp.Void]) {
 	p.must(chromedp.Do(p.ctx, steps...))
 }
 
-// until waits until a condition in JavaScript is true.
+// until waits until a JavaScript condition is true.
 func (p *tab) until(condition string) {
 	p.t.Helper()
-	ctx, stop := context.WithTimeout(p.ctx, 2*time.Minute) // leaves time to read the page
+	ctx, stop := context.WithTimeout(p.ctx, 2*time.Minute) // shorter than the tab's timeout, so that a failure can still print the page
 	defer stop()
 	if _, err := chromedp.Run(ctx, chromedp.Poll[bool]("!!("+condition+")", chromedp.WithPollingTimeout(0))); err != nil {
 		p.t.Fatalf("%s: %v. The page says:\n%s", condition, err, p.get("document.body.innerText"))
 	}
 }
 
-// see waits until the page says text.
+// see waits until the page shows text.
 func (p *tab) see(text string) {
 	p.t.Helper()
 	p.until(fmt.Sprintf("document.body.innerText.includes(%q)", text))
 }
 
-// get returns the value of an expression in JavaScript, and waits for a promise.
+// get evaluates a JavaScript expression, and returns its value as a string. It awaits a promise.
 func (p *tab) get(expression string) string {
 	p.t.Helper()
 	v, err := chromedp.Run(p.ctx, chromedp.Evaluate[string]("(async () => String(await ("+expression+")))()", chromedp.EvalAwaitPromise))
@@ -194,13 +194,13 @@ func (p *tab) get(expression string) string {
 	return v
 }
 
-// pass lets time pass on the page.
+// pass waits until d has elapsed on the page's clock.
 func (p *tab) pass(d time.Duration) {
 	p.t.Helper()
 	p.get(fmt.Sprintf("new Promise(done => setTimeout(done, %d))", d.Milliseconds()))
 }
 
-// press presses a button by its text.
+// press clicks the button with this text.
 func (p *tab) press(text string) {
 	p.t.Helper()
 	button := fmt.Sprintf("[...(document.querySelector('dialog') || document).querySelectorAll('button')].find(b => b.innerText == %q)", text)

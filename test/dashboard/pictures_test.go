@@ -25,13 +25,14 @@ import (
 
 var pictures = flag.String("pictures", "", "write pictures of the dashboard to this `folder`")
 
-// A claim in a picture is as old as the picture wants it, and so is its lease.
+// A claim describes a holder or waiter in a screenshot, with a fixed age and remaining TTL.
 type claim struct {
 	key, label string
 	age, left  time.Duration
 }
 
-// posed is a backend whose claims keep still for a picture, by their labels.
+// posed is a backend that reports a fixed age and TTL for each claim, by its label, to keep
+// screenshots stable.
 type posed struct {
 	driver.Backend
 	claims map[string]claim
@@ -113,9 +114,9 @@ func TestPictures(t *testing.T) {
 		name, query string
 		claims      []claim
 		role        serve.Role
-		press       string        // this button
-		then        func(s *site) // happens after that
-		see         string        // and the page says so
+		press       string        // a button to click
+		then        func(s *site) // runs after the click
+		see         string        // the text that the page must show afterwards
 	}{
 		{name: "few", claims: few},
 		{name: "none"},

@@ -30,12 +30,11 @@ func emptyPostgres(t *testing.T) *sql.DB {
 	return connect(t, "pgx", server+"/"+name+"?sslmode=disable")
 }
 
-// A database is a server, or a file, with the table of the guards and one that
-// they protect.
+// A database is a server or a file. It has the guards' table, and a table of data that they protect.
 type database struct {
 	dialect fencesql.Dialect
-	open    func() *sql.DB // each call is another process
-	restart func()         // after a crash; nil: there is no server
+	open    func() *sql.DB // returns a new pool, as a separate process would have
+	restart func()         // crashes and restarts the server; nil if there is no server
 }
 
 func postgres(t *testing.T) *database {
@@ -70,7 +69,7 @@ func connect(t *testing.T, driver, source string) *sql.DB {
 	return db
 }
 
-// ready makes the tables: that of the guards as users do, and the data.
+// ready creates the guards' table, in the way that users do, and the data table.
 func ready(t *testing.T, d *database) *database {
 	t.Helper()
 	db := d.open()
@@ -87,7 +86,7 @@ func ready(t *testing.T, d *database) *database {
 	return d
 }
 
-// query writes the parameters as the dialect does.
+// query converts the ? placeholders in text to the database's dialect.
 func (d *database) query(text string) string {
 	if d.dialect == fencesql.PostgreSQL {
 		for n := 1; strings.Contains(text, "?"); n++ {
@@ -98,7 +97,7 @@ func (d *database) query(text string) string {
 }
 
 func (d *database) append(ctx context.Context, tx *sql.Tx, resource, value string) error {
-	_, err := tx.ExecContext(ctx, d.query("INSERT INTO entry (resource, value) VALUES (?, ?)"), resource, url.QueryEscape(value)) // PostgreSQL keeps no NUL
+	_, err := tx.ExecContext(ctx, d.query("INSERT INTO entry (resource, value) VALUES (?, ?)"), resource, url.QueryEscape(value)) // escaped, because PostgreSQL can't store NUL
 	return err
 }
 
@@ -136,7 +135,7 @@ func eachDatabase(t *testing.T, test func(t *testing.T, d *database)) {
 	}
 }
 
-// awaitWaiter waits until somebody waits for a row or an index entry.
+// awaitWaiter waits until a transaction is blocked on a row or an index entry.
 func (d *database) awaitWaiter(t *testing.T) {
 	t.Helper()
 	db := d.open()

@@ -14,7 +14,8 @@ import (
 	"github.com/pawlock/pawl/fence/fencesql"
 )
 
-// A caller is a guard made of a transaction of the caller's, at a level of isolation.
+// A caller is a guard that runs the check in the caller's own transaction, at the given isolation
+// level.
 type caller struct {
 	db      *sql.DB
 	dialect fencesql.Dialect
@@ -42,11 +43,11 @@ func (c *caller) Do(ctx context.Context, resource string, token pawl.Token, writ
 	return tx.Commit()
 }
 
-// A guard keeps its promises in a caller's transaction, at every isolation level.
+// A guard keeps its guarantees in a caller's transaction, at every isolation level.
 func conformanceAtEachLevel(t *testing.T, d *database) {
 	levels := []sql.IsolationLevel{sql.LevelReadUncommitted, sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable}
 	if d.dialect == fencesql.SQLite {
-		levels = []sql.IsolationLevel{sql.LevelDefault} // it has one
+		levels = []sql.IsolationLevel{sql.LevelDefault} // SQLite has only one level
 	}
 	for _, level := range levels {
 		t.Run(level.String(), func(t *testing.T) {
@@ -55,9 +56,9 @@ func conformanceAtEachLevel(t *testing.T, d *database) {
 	}
 }
 
-// The database can end a transaction in the middle of a write, because of a deadlock, or
-// because a statement changes a schema. Then the rest of the write runs outside of it. If
-// the caller has ignored the error, it gets one at the end.
+// The database can end a transaction in the middle of a write, because of a deadlock or a schema
+// change. The rest of the write then runs outside the transaction. Do must return an error even if the
+// write function ignored the database's.
 func aTransactionThatEndsEarlyIsNoSuccess(t *testing.T, d *database) {
 	if d.dialect == fencesql.PostgreSQL {
 		t.Skip("after an error a transaction takes no more statements, and a schema is changed within it")
@@ -70,7 +71,7 @@ func aTransactionThatEndsEarlyIsNoSuccess(t *testing.T, d *database) {
 		"a plain rollback": func(ctx context.Context, tx *sql.Tx) { tx.ExecContext(ctx, "ROLLBACK") },
 	} {
 		if d.dialect == fencesql.SQLite && how != "a plain rollback" {
-			continue // it has no deadlocks, and changes a schema within a transaction
+			continue // SQLite has no deadlocks, and its schema changes are transactional
 		}
 		err := guard.Do(t.Context(), "early", pawl.Token{Key: "k", Number: 5}, func(ctx context.Context) error {
 			tx, _ := fencesql.TxFromContext(ctx)
@@ -83,7 +84,8 @@ func aTransactionThatEndsEarlyIsNoSuccess(t *testing.T, d *database) {
 	}
 }
 
-// deadlock makes tx the victim of one: its adversary has written more.
+// deadlock causes a deadlock. The database picks tx as the victim, because the other transaction has
+// written more.
 func (d *database) deadlock(t *testing.T, ctx context.Context, tx *sql.Tx) {
 	t.Helper()
 	exec := func(on interface {
@@ -122,8 +124,8 @@ func (d *database) deadlock(t *testing.T, ctx context.Context, tx *sql.Tx) {
 	}
 }
 
-// At the stricter levels PostgreSQL tells two that ran into each other to try
-// again. That is not what a stale token means.
+// At the stricter isolation levels, PostgreSQL fails a conflicting transaction and expects a retry.
+// That error must not be reported as a stale token.
 func aSerializationFailureIsNotStale(t *testing.T, d *database) {
 	if d.dialect != fencesql.PostgreSQL {
 		t.Skip("locks rather than fail")
@@ -133,7 +135,7 @@ func aSerializationFailureIsNotStale(t *testing.T, d *database) {
 		resource := "level" + level.String()
 		guard := fencesql.New(db, d.dialect)
 		nothing := func(context.Context) error { return nil }
-		for number := uint64(5); number < 7; number++ { // the row is new, and then it is not
+		for number := uint64(5); number < 7; number++ { // the first pass inserts the row, and the second updates it
 			tx, err := db.BeginTx(t.Context(), &sql.TxOptions{Isolation: level})
 			if err != nil {
 				t.Fatal(err)
@@ -162,7 +164,7 @@ func snapshotsSeeWhatTheyAreComparedWith(t *testing.T, d *database) {
 	db, other := d.open(), fencesql.New(d.open(), d.dialect)
 	for _, level := range []sql.IsolationLevel{sql.LevelDefault, sql.LevelRepeatableRead, sql.LevelSerializable} {
 		if d.dialect == fencesql.SQLite && level != sql.LevelDefault {
-			continue // it has one level
+			continue // SQLite has only one level
 		}
 		resource := "snapshot" + level.String()
 		tx, err := db.BeginTx(t.Context(), &sql.TxOptions{Isolation: level})
@@ -187,14 +189,14 @@ func snapshotsSeeWhatTheyAreComparedWith(t *testing.T, d *database) {
 	}
 }
 
-// A snapshot of before a later token was seen does not let an earlier one pass, as
-// a plain read of the mark would.
+// A transaction whose snapshot predates a newer token's write must still reject an older token. A
+// plain read of the mark would accept it.
 func anOldSnapshotLetsNobodyPass(t *testing.T, d *database) {
 	if d.dialect == fencesql.SQLite {
 		t.Skip("a transaction that has read, and is behind, can't write any more")
 	}
 	db, other := d.open(), fencesql.New(d.open(), d.dialect)
-	for _, first := range []uint64{0, 3} { // the row is new, or not
+	for _, first := range []uint64{0, 3} { // without and with an existing row
 		resource := fmt.Sprint("old", first)
 		nothing := func(context.Context) error { return nil }
 		if first > 0 {
@@ -223,7 +225,7 @@ func anOldSnapshotLetsNobodyPass(t *testing.T, d *database) {
 	}
 }
 
-// The mark outlives a crash of the database, as the data does.
+// The mark survives a database crash, as the data does.
 func aTokenIsAsDurableAsTheData(t *testing.T, d *database) {
 	if d.restart == nil {
 		t.Skip("there is no server to crash")

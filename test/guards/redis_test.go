@@ -18,7 +18,7 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// dial returns a client of the server at addr that ends with the test.
+// dial returns a client for the server at addr. It is closed when the test ends.
 func dial(t *testing.T, addr string) *goredis.Client {
 	rdb := goredis.NewClient(&goredis.Options{Addr: addr, ContextTimeoutEnabled: true, ReadTimeout: time.Minute})
 	t.Cleanup(func() { rdb.Close() })
@@ -56,8 +56,8 @@ func list(t *testing.T, rdb goredis.UniversalClient, key string) []string {
 	return values
 }
 
-// In a cluster the mark is where the key is that has the name of the resource, with
-// or without a hash tag.
+// In a cluster, a resource's mark is in the same slot as the key with the resource's name, whether or
+// not the name has a hash tag.
 func TestAResourceOfAClusterIsWhereItsKeyIs(t *testing.T) {
 	cluster := testserver.StartCluster(t, testserver.ClusterOptions{Steady: true})
 	rdb := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: cluster.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: time.Minute})
@@ -116,7 +116,8 @@ func TestCommandsAnswer(t *testing.T) {
 	}
 }
 
-// A command that fails leaves what was before it, as in a MULTI, and the token.
+// If a queued command fails, the commands before it stay applied, as in a MULTI, and so does the
+// raised mark.
 func TestACommandThatFailsIsNotStale(t *testing.T) {
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	guard := redisGuard(t, server.Addr)
@@ -137,7 +138,7 @@ func TestACommandThatFailsIsNotStale(t *testing.T) {
 	}
 }
 
-// If the key of a mark has another value, the guard lets nobody pass.
+// If the mark's key contains foreign data, the guard rejects every write.
 func TestAForeignMarkLetsNobodyPass(t *testing.T) {
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	for i, value := range [][]any{{"SET", "pawl.mark:{r}", "x"}, {"HSET", "pawl.mark:{r}", "exclusive", "x"}} {
@@ -150,8 +151,7 @@ func TestAForeignMarkLetsNobodyPass(t *testing.T) {
 	}
 }
 
-// The mark is as durable as the data, and survives that the server has
-// forgotten the script.
+// The mark is as durable as the data, and the guard still works after SCRIPT FLUSH.
 func TestAMarkInRedisOutlivesTheServer(t *testing.T) {
 	server := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}})
 	write := func(number uint64) error {

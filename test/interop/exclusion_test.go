@@ -47,7 +47,8 @@ func newPawl(t *testing.T, s *testserver.Redis) *pawl.Client {
 	return c
 }
 
-// key is the lock of resource for everybody else.
+// resource is the lock's name in pawl, and key is its Redis key, which the other libraries use as the
+// name.
 const resource, key = "resource", "lock:resource"
 
 func TestEachExcludesTheOther(t *testing.T) {
@@ -60,7 +61,7 @@ func TestEachExcludesTheOther(t *testing.T) {
 			defer cancel()
 			mutex := ours.Mutex(resource)
 
-			// They hold it.
+			// The other library holds the lock.
 			if !theirs.acquire(t, key, 30*time.Second) {
 				t.Fatal("they can't have a free key")
 			}
@@ -88,7 +89,7 @@ func TestEachExcludesTheOther(t *testing.T) {
 				t.FailNow()
 			}
 
-			// We hold it.
+			// pawl holds the lock.
 			if theirs.acquire(t, key, 30*time.Second) {
 				t.Error("they have what we hold")
 			}
@@ -111,11 +112,12 @@ func TestEachExcludesTheOther(t *testing.T) {
 				}
 			}
 
-			// Their time runs out while we wait, and then they let go of what is ours.
+			// The other library's lock expires while pawl waits. Its late release must not remove pawl's
+			// lock.
 			if !theirs.acquire(t, key, 30*time.Second) {
 				t.Fatal("they can't have a key that we have released")
 			}
-			s.Do("PEXPIRE", key, 200) // some peers derive their timeouts from the TTL, so they ask for a long one
+			s.Do("PEXPIRE", key, 200) // some peers derive their timeouts from the TTL, so request a long one and shorten it here
 			lease, err := mutex.Acquire(ctx)
 			if err != nil {
 				t.Fatalf("Acquire of what they forgot: %v", err)
@@ -133,7 +135,7 @@ func TestEachExcludesTheOther(t *testing.T) {
 	}
 }
 
-// awaitWaiter waits until somebody waits.
+// awaitWaiter waits until the lock has a waiter.
 func awaitWaiter(t *testing.T, c *pawl.Client) {
 	t.Helper()
 	polltest.Until(t, "somebody waits", func() bool {
@@ -142,7 +144,7 @@ func awaitWaiter(t *testing.T, c *pawl.Client) {
 	})
 }
 
-// A majority of the same servers excludes another.
+// A pawl quorum and a Redsync lock on the same servers exclude each other.
 func TestQuorumsOnTheSameServersExcludeEachOther(t *testing.T) {
 	var nodes []quorum.Node
 	var pools []redsyncredis.Pool
@@ -189,7 +191,8 @@ func TestQuorumsOnTheSameServersExcludeEachOther(t *testing.T) {
 	}
 }
 
-// All run into each other on one key. A file tells of two that are in there.
+// All libraries compete for one key. Each holder creates a file with O_EXCL, which detects a second
+// holder.
 func TestNobodyMeetsAnybodyUnderContention(t *testing.T) {
 	const sections = 40
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

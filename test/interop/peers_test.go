@@ -19,8 +19,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A peer is a lock of somebody else. Each has a client of its own, and holds one
-// lock at most.
+// A peer is another lock library. Each has its own Redis client, and holds at most one lock.
 type peer interface {
 	// acquire makes one attempt, and reports whether it has the lock.
 	acquire(t *testing.T, key string, ttl time.Duration) bool
@@ -29,7 +28,8 @@ type peer interface {
 	release(t *testing.T) bool
 }
 
-// newPeers are all peers by name. A program that is not there skips its test.
+// newPeers returns the constructors of all peers, by name. A peer whose program is not installed skips
+// its test.
 func newPeers() map[string]func(*testing.T, *testserver.Redis) peer {
 	return map[string]func(*testing.T, *testserver.Redis) peer{
 		"Textbook":        func(t *testing.T, s *testserver.Redis) peer { return &textbook{c: s.Client()} },
@@ -49,7 +49,7 @@ func dial(t *testing.T, s *testserver.Redis) *goredis.Client {
 	return rdb
 }
 
-// textbook is what stands in the documentation of Redis, word for word.
+// textbook is the single-server lock exactly as the Redis documentation describes it.
 type textbook struct {
 	c          *testserver.Client
 	key, token string
@@ -83,7 +83,7 @@ type redsyncPeer struct {
 }
 
 func (p *redsyncPeer) acquire(t *testing.T, key string, ttl time.Duration) bool {
-	// By default redsync waits for an answer for only a twentieth of the TTL.
+	// By default, Redsync waits only a twentieth of the TTL for a response.
 	m := p.locks.NewMutex(key, redsync.WithExpiry(ttl), redsync.WithTries(1), redsync.WithTimeoutFactor(0.5))
 	err := m.LockContext(t.Context())
 	if err == nil {
@@ -114,7 +114,7 @@ func (p *redislockPeer) release(t *testing.T) bool {
 	return p.held.Release(context.WithoutCancel(t.Context())) == nil
 }
 
-// A process is a peer in another language, which does what it is told.
+// A process is a peer in another language, which reads commands from its standard input.
 type process struct {
 	in  io.Writer
 	out *bufio.Reader
@@ -158,8 +158,8 @@ func (p *process) acquire(t *testing.T, key string, ttl time.Duration) bool {
 
 func (p *process) release(t *testing.T) bool { return p.do(t, "release") }
 
-// python returns an interpreter that has redis-py: Debian's has it from the
-// package python3-redis, and need not be the first in the path.
+// python returns an interpreter that has redis-py. Debian's gets it from the package python3-redis,
+// but may not be first in PATH.
 func python(t *testing.T) string {
 	t.Helper()
 	for _, p := range []string{"/usr/bin/python3", "python3"} {
@@ -176,8 +176,8 @@ func startPython(t *testing.T, s *testserver.Redis) peer {
 	return start(t, exec.Command(python(t), "testdata/peer.py", host, port))
 }
 
-// startNode starts a peer from npm, which is got for the test: where that fails
-// the test skips.
+// startNode installs a lock library from npm, and starts it as a peer. If the installation fails, the
+// test is skipped.
 func startNode(t *testing.T, s *testserver.Redis, kind string) peer {
 	if testing.Short() {
 		t.Skip("asks npm for packages")

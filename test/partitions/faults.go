@@ -30,7 +30,7 @@ type scope int
 const (
 	clientLinks scope = iota // the servers still reach each other
 	anyLinks
-	oneServer // of several
+	oneServer // one server out of several
 	peerLinks // only those between the servers
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/pawlock/pawl/serve"
 )
 
-// A server is pawl serve on a backend of its own.
+// A server is the handler of pawl serve, with its own backend.
 type server struct {
 	*serve.Handler
 	backend driver.Backend
@@ -47,7 +47,8 @@ type answer struct {
 	Waited int64 `json:"waited_ms"`
 }
 
-// post sends a request to any server. Each copy of it may reach another one. Without an answer the status is 0.
+// post sends a request to a random server. A duplicate of it may reach a different one. If there is no
+// response, the status is 0.
 func (c caller) post(ctx context.Context, op string, body object) answer {
 	text, _ := json.Marshal(body)
 	sent := time.Now()
@@ -98,7 +99,8 @@ func (c caller) renewOverHTTP(ctx context.Context, handle string) (until time.Ti
 	return a.until, a.status
 }
 
-// workOverHTTP renews a lock for a while. Then it releases the lock, passes it on, or crashes.
+// workOverHTTP renews a lock for a while. Then it releases the lock, passes its handle on, or
+// simulates a crash.
 func (c caller) workOverHTTP(ctx context.Context, handle string, until time.Time, h hold) {
 	c.note("HTTP")
 	h.valid, h.manual = func() bool { return time.Now().Before(until) }, false

@@ -15,19 +15,20 @@ const slots = 3
 // A size is how much of a key a caller has asked for.
 type size struct{ weight, capacity int }
 
-// A hold is what one caller was told.
+// A hold is a grant, as one caller observed it.
 type hold struct {
 	key, id string
 	token   uint64
 	size    size
 	ttl     time.Duration
-	period  time.Duration // 0 unless the key must stay taken for so long after asked
+	period  time.Duration // if not 0, the key must stay held for this long after asked
 	asked   time.Time
 	valid   func() bool
 	resumed bool
-	manual  bool // it is not renewed in the background
+	manual  bool // the lease is not renewed in the background
 
-	// The first holder of a Once in Go outlasts an outage. So it hears of a force only over a sound network.
+	// outlasts is set for the first holder of a Once in Go, whose lease survives an outage. Such a
+	// holder detects a forced release only while the network is healthy.
 	outlasts bool
 
 	told time.Time
@@ -37,20 +38,20 @@ func (h *hold) String() string {
 	return fmt.Sprintf("%s on %s (token %d, size %v, TTL %v, period %v, resumed %v)", h.id, h.key, h.token, h.size, h.ttl, h.period, h.resumed)
 }
 
-// A judge checks the promises on the holds of one run.
+// A judge checks pawl's guarantees on the holds of one run.
 type judge struct {
 	t       *testing.T
 	network *network
 
 	mu     sync.Mutex
 	holds  []*hold
-	forced map[string]bool // by ID: a force was sent, whatever became of it
-	retry  map[string]bool // by ID: its period does not count
+	forced map[string]bool // by claim ID: a forced release was sent, whether or not it succeeded
+	retry  map[string]bool // by claim ID: the holder requested a retry, so its period does not count
 	events []string
 	counts map[string]int
 }
 
-// note counts an event, and keeps it for the report of a failure.
+// note counts an event, and logs it for the failure report.
 func (j *judge) note(event string, details ...any) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -58,7 +59,7 @@ func (j *judge) note(event string, details ...any) {
 	j.events = append(j.events, fmt.Sprint(time.Since(j.network.began), " ", event, " ", details))
 }
 
-// fail is called with mu held.
+// fail reports the first failure, with the latest events. The caller holds mu.
 func (j *judge) fail(format string, args ...any) {
 	if !j.t.Failed() {
 		j.t.Errorf("at %v: %s, after\n%s", time.Since(j.network.began), fmt.Sprintf(format, args...), strings.Join(j.events[max(0, len(j.events)-25):], "\n"))
@@ -109,7 +110,8 @@ func (j *judge) begin(h *hold) {
 	}
 }
 
-// victim returns a valid hold that the caller is going to force, or nil.
+// victim picks a valid hold for the caller to force-release, and marks it as forced. It returns nil if
+// there is none.
 func (j *judge) victim(s *source) *hold {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -122,7 +124,8 @@ func (j *judge) victim(s *source) *hold {
 	return h
 }
 
-// awaitLoss checks that no lease of a claim is valid one TTL after the store has confirmed a force.
+// awaitLoss checks that no lease of a claim is valid one TTL after the store has confirmed its forced
+// release.
 func (j *judge) awaitLoss(forced *hold) {
 	j.note("force", forced.id)
 	time.Sleep(forced.ttl)
@@ -139,7 +142,8 @@ func (j *judge) awaitLoss(forced *hold) {
 	}
 }
 
-// lost checks that the loss of h has a cause.
+// lost checks that the loss of h has a cause: a forced release, no background renewal, or a recent
+// network fault.
 func (j *judge) lost(h *hold, err error) {
 	j.note("loss", h.id, err)
 	j.mu.Lock()

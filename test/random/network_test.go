@@ -10,7 +10,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A source gives random numbers to several goroutines.
+// A source is a random generator that is safe for concurrent use.
 type source struct {
 	mu   sync.Mutex
 	rand *rand.Rand
@@ -32,22 +32,23 @@ func pick[T any](s *source, from ...T) T { return from[s.below(len(from))] }
 
 const (
 	cycle      = 5 * time.Minute
-	faultyTime = 2 * time.Minute  // at the beginning of each cycle
-	maxDelay   = 15 * time.Second // of a request
+	faultyTime = 2 * time.Minute  // the faulty part at the start of each cycle
+	maxDelay   = 15 * time.Second // the longest delay of a request
 )
 
-// A network has faults for a part of each cycle, and is sound for the rest.
+// A network injects faults during a part of each cycle, and is healthy for the rest.
 type network struct {
 	*source
 	began time.Time
 }
 
-// soundFor returns for how long no fault has had an effect. It is negative during the faults.
+// soundFor returns how long the network has been free of faults and their effects. It is negative
+// during the faults.
 func (n *network) soundFor() time.Duration { return time.Since(n.began)%cycle - faultyTime - maxDelay }
 
 var errReset = errors.New("connection reset")
 
-// send carries a request out once, twice, late or never.
+// send executes a request once, twice, late or never.
 func send[T any](ctx context.Context, n *network, do func() (T, error)) (none T, _ error) {
 	time.Sleep(n.upTo(5 * time.Millisecond))
 	if time.Since(n.began)%cycle >= faultyTime {

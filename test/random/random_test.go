@@ -24,7 +24,7 @@ const (
 	longPeriod = 22 * time.Hour
 )
 
-// A run is one seed on one store.
+// A run is the simulation of one seed on one store.
 type run struct {
 	judge
 	open      func() driver.Backend
@@ -102,5 +102,5 @@ func (r *run) play(s *source) {
 	for i := range r.servers {
 		r.servers[i].Load().close()
 	}
-	time.Sleep(time.Hour) // for what goes on in the background
+	time.Sleep(time.Hour) // let background work finish
 }

@@ -14,7 +14,8 @@ import (
 	"github.com/pawlock/pawl/record"
 )
 
-// stores make an empty store behind a network. The result opens a backend for one process.
+// stores has a constructor for each kind of store. It creates an empty store behind a network, and
+// returns a function that opens a backend for one process.
 var stores = map[string]func(*testing.T, *network) func() driver.Backend{
 	"memory": func(_ *testing.T, n *network) func() driver.Backend {
 		s := new(memory.Store)
@@ -58,7 +59,7 @@ func (b distant) Traits() driver.Traits {
 	return t
 }
 
-// deadlineOnly returns what a server knows of ctx: it does not hear that the caller has left.
+// deadlineOnly returns ctx as a server would see it: with its deadline, but without its cancellation.
 func deadlineOnly(ctx context.Context) (context.Context, context.CancelFunc) {
 	if end, ok := ctx.Deadline(); ok {
 		return context.WithDeadline(context.Background(), end)
@@ -135,7 +136,8 @@ func (s *records) List(ctx context.Context, _ string) iter.Seq2[record.Record, e
 	}
 }
 
-// objects are records that tell only whole seconds, and take late writes.
+// objects simulates an object store, which reports times only in whole seconds, and accepts writes
+// after their deadline.
 type objects struct{ records *records }
 
 func objectOf(r record.Record, err error) (record.Object, error) {

@@ -11,7 +11,7 @@ import (
 	"github.com/pawlock/pawl"
 )
 
-// aliased are the structs that pawl takes from driver.
+// aliased are the structs of package driver that package pawl exports as aliases.
 var aliased = []any{pawl.Holder{}, pawl.State{}, pawl.Notice{}, pawl.HeldError{}, pawl.LostError{}, pawl.FieldError{}}
 
 var (
@@ -19,8 +19,8 @@ var (
 	listed = regexp.MustCompile(`(?m)^//\t([\w.]+) +(\S+) +// `)
 )
 
-// `go doc pawl.Holder` shows the comment of the alias, and not the fields. So the comment
-// lists them. It may leave out those of an embedded struct.
+// `go doc pawl.Holder` shows the alias's comment but not its fields, so the comment must list them. It
+// may omit those of an embedded struct.
 func TestCommentsOfAliasesListTheirFields(t *testing.T) {
 	comments := make(map[string]string)
 	files, err := filepath.Glob("../../*.go")
@@ -56,8 +56,8 @@ func TestCommentsOfAliasesListTheirFields(t *testing.T) {
 	}
 }
 
-// typeOf returns the type of a field as pawl calls it, or "" if there is none. The path
-// may lead through other fields: Grant.Token.
+// typeOf returns a field's type as package pawl spells it, or "" if there is no such field. The path
+// may name a nested field, such as Grant.Token.
 func typeOf(t reflect.Type, path string) string {
 	for name := range strings.SplitSeq(path, ".") {
 		f, ok := t.FieldByName(name)

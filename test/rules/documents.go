@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// documentsNameTests finds names of tests that don't exist. A name may be cut short.
+// documentsNameTests reports documents that name a test which does not exist. A prefix of a test's
+// name is accepted.
 func documentsNameTests(r *repository, report func(string, int, string)) {
 	var funcs []string
 	for _, names := range r.tests() {
@@ -25,8 +26,8 @@ func documentsNameTests(r *repository, report func(string, int, string)) {
 	}
 }
 
-// commandsRunTests finds a go test whose -run or -bench matches nothing in its package.
-// Such a command passes.
+// commandsRunTests reports documented go test commands whose -run or -bench matches nothing in their
+// package. Such a command would pass without testing anything.
 func commandsRunTests(r *repository, report func(string, int, string)) {
 	tests := r.tests()
 	command := regexp.MustCompile("go test [^`#|]*")
@@ -44,7 +45,7 @@ func commandsRunTests(r *repository, report func(string, int, string)) {
 	}
 }
 
-// tests returns the exported functions of the test files, by folder.
+// tests returns the names of the exported functions in test files, by directory.
 func (r *repository) tests() map[string][]string {
 	names := make(map[string][]string)
 	for _, f := range r.files {

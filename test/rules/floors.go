@@ -1,10 +1,10 @@
-// Package rules checks rules that a compiler does not know. They say which package may
-// import which, and that the root module needs nothing but the standard library. They
-// also say which files there are, and that the tests which documents name exist.
+// Package rules checks project rules that the compiler can't. They say which package may import which,
+// and that the root module depends only on the standard library. They also restrict file names, and
+// require that the tests which the documents name exist. The layers are:
 //
 //	driver < internal < backends < pawl < sim, fence and other helpers < cmd
 //
-// ARCHITECTURE.md says why. The rules are listed in rules.go, one function each.
+// ARCHITECTURE.md gives the reasons. The rules are listed in rules.go, one function each.
 package rules
 
 import (
@@ -30,7 +30,7 @@ type Finding struct {
 	Why  string
 }
 
-// String renders f as compilers do.
+// String formats f like a compiler error.
 func (f Finding) String() string {
 	if f.Line == 0 {
 		return f.File + ": " + f.Why
@@ -38,8 +38,8 @@ func (f Finding) String() string {
 	return fmt.Sprintf("%s:%d: %s", f.File, f.Line, f.Why)
 }
 
-// Check returns what breaks the rules in the repository repo, in the order of
-// the files. It fails if a file can't be read or parsed.
+// Check returns the rule violations in the repository repo, sorted by file. It fails if a file can't
+// be read or parsed.
 func Check(repo fs.FS) ([]Finding, error) {
 	r, err := read(repo)
 	if err != nil {
@@ -57,26 +57,26 @@ func Check(repo fs.FS) ([]Finding, error) {
 	return found, nil
 }
 
-// A repository is what the rules look at.
+// A repository is the input of the rules.
 type repository struct {
 	files   []*file
-	modules map[string]string // folder of a go.mod to its text; "." is the root
+	modules map[string]string // the text of each go.mod, by directory; "." is the root
 	work    string            // text of go.work
 	sums    []string          // paths of the go.sum files
-	docs    map[string]string // path of each document to its text
+	docs    map[string]string // the text of each document, by path
 }
 
-// A file is a Go file, parsed.
+// A file is a parsed Go file.
 type file struct {
 	path   string // relative to the root of the repository
-	dir    string // folder of path, "." for the root package
-	module string // folder of the module it belongs to
+	dir    string // the directory of path, "." for the root package
+	module string // the directory of the file's module
 	test   bool
 	set    *token.FileSet
 	syntax *ast.File
 }
 
-// line tells where n stands in f.
+// line returns the line number of n in f.
 func (f *file) line(n ast.Node) int { return f.set.Position(n.Pos()).Line }
 
 // isIgnoredExample reports whether f is an example that the go command counts to no module.
@@ -84,11 +84,11 @@ func (f *file) isIgnoredExample() bool {
 	return top(f.dir) == "examples" && len(f.syntax.Comments) > 0 && f.syntax.Comments[0].List[0].Text == "//go:build ignore"
 }
 
-// imports yields what f imports, and the line where it does.
+// imports yields each import path of f, with its line number.
 func (f *file) imports(yield func(string, int) bool) {
 	for _, spec := range f.syntax.Imports {
 		p, err := strconv.Unquote(spec.Path.Value)
-		if err == nil && !yield(p, f.line(spec)) { // the parser has seen to it that err is nil
+		if err == nil && !yield(p, f.line(spec)) { // err is nil, because the parser has validated the literal
 			return
 		}
 	}
@@ -118,7 +118,8 @@ func read(repo fs.FS) (*repository, error) {
 	return r, nil
 }
 
-// ignored reports whether a folder of this name holds no source of ours.
+// ignored reports whether the rules skip a directory of this name, because it has none of the
+// project's source.
 func ignored(dir string) bool {
 	return strings.HasPrefix(dir, ".") || strings.HasPrefix(dir, "_") || dir == "testdata" || dir == "node_modules"
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// A rule reports what breaks it.
+// A rule calls report for each of its violations in r.
 type rule func(r *repository, report func(file string, line int, why string))
 
 var rules = []rule{
@@ -30,8 +30,8 @@ var rules = []rule{
 	hintsGrantNothing,
 }
 
-// rootStandsAlone keeps the root module free of requirements. An import of a
-// nested module would pass in the workspace and fail for users.
+// rootStandsAlone keeps the root module free of dependencies. An import of a nested module would
+// compile in the workspace, but fail for users.
 func rootStandsAlone(r *repository, report func(string, int, string)) {
 	if slices.Contains(r.sums, "go.sum") {
 		report("go.sum", 0, "the root module requires nothing, and so has no sums")
@@ -67,8 +67,8 @@ var (
 	roof     = []string{"adapters", "serve", "cmd", "examples", "test"}
 )
 
-// floorsHold keeps every import pointing down. Tests may look up: a backend's
-// may use the core, and the core's need a backend.
+// floorsHold checks that packages import only from lower layers. Tests are exempt, because a backend's
+// tests may use the core, and the core's tests need a backend.
 func floorsHold(r *repository, report func(string, int, string)) {
 	for _, f := range r.files {
 		if f.test {
@@ -85,11 +85,11 @@ func floorsHold(r *repository, report func(string, int, string)) {
 			case from == to:
 			case from == "driver":
 				report(f.path, line, "driver imports "+p+": it is the ground and stands on the standard library alone")
-			case (path.Dir(f.dir) == "internal/testkit" || f.dir == "redis/internal/redistest") && to == ".": // they test what the core makes of a backend
+			case (path.Dir(f.dir) == "internal/testkit" || f.dir == "redis/internal/redistest") && to == ".": // these test kits run the core on a backend
 			case from == "storeurl" && to != "driver" && to != "internal":
 				report(f.path, line, "storeurl imports "+p+": it knows no store, so that users choose theirs")
 			case to == "storeurl" && (slices.Contains(backends, from) || f.dir == "internal/opening"):
-			case f.dir == "redis/internal/redisurl" && to == "quorum": // it opens Redlock
+			case f.dir == "redis/internal/redisurl" && to == "quorum": // it opens Redlock URLs
 			case from == "internal" && to != "driver":
 				report(f.path, line, "internal imports "+p+": it stands on driver alone")
 			case slices.Contains(backends, from) && to == ".":
@@ -113,8 +113,8 @@ func floorsHold(r *repository, report func(string, int, string)) {
 	}
 }
 
-// workIsComplete keeps every module in go.work, so that the pattern "work"
-// reaches it. Those that raise other people's versions stay outside.
+// workIsComplete checks that every module is in go.work, so that the pattern "work" includes it.
+// Modules that would raise the dependency versions of the others must stay out of it.
 func workIsComplete(r *repository, report func(string, int, string)) {
 	for dir := range r.modules {
 		in := regexp.MustCompile(`(?m)^\s*(use\s+)?(\./)?` + regexp.QuoteMeta(dir) + `\s*$`).MatchString(r.work)
@@ -127,8 +127,7 @@ func workIsComplete(r *repository, report func(string, int, string)) {
 	}
 }
 
-// testingStaysInTests keeps package testing, and what else tests need, out of
-// users' programs.
+// testingStaysInTests keeps package testing and the test helpers out of users' programs.
 func testingStaysInTests(r *repository, report func(string, int, string)) {
 	forTests := func(dir string) bool {
 		return strings.HasSuffix(dir, "test") || top(dir) == "test" || strings.HasPrefix(dir, "internal/testkit/")
@@ -146,7 +145,7 @@ func testingStaysInTests(r *repository, report func(string, int, string)) {
 	}
 }
 
-// namesSayWhat keeps names that say nothing away from files and packages.
+// namesSayWhat forbids meaningless names, such as util, for files and packages.
 func namesSayWhat(r *repository, report func(string, int, string)) {
 	empty := []string{"util", "utils", "common", "helper", "helpers", "types", "models", "base", "misc"}
 	for _, f := range r.files {
@@ -160,7 +159,7 @@ func namesSayWhat(r *repository, report func(string, int, string)) {
 	}
 }
 
-// nothingRunsUnasked forbids init: importing a package has no effect.
+// nothingRunsUnasked forbids init functions, so that importing a package has no side effects.
 func nothingRunsUnasked(r *repository, report func(string, int, string)) {
 	for _, f := range r.files {
 		for _, d := range f.syntax.Decls {
@@ -171,10 +170,10 @@ func nothingRunsUnasked(r *repository, report func(string, int, string)) {
 	}
 }
 
-// clockIsASeam keeps the core on its clock, so that a lease can be tested to
-// the nanosecond and simulated. The root package reads the time in the files of
-// its clock alone, and stops every timer that it starts. The state machine of a
-// lease has neither: it is told what time it is.
+// clockIsASeam makes the core use its Clock, so that a lease can be simulated, and tested to the
+// nanosecond. The root package reads the time only in its clock files, and uses only timers that it
+// can stop. A state machine, such as a lease's, uses neither a clock nor timers: its caller passes the
+// time.
 func clockIsASeam(r *repository, report func(string, int, string)) {
 	for _, f := range r.files {
 		var bypasses []string
@@ -182,12 +181,12 @@ func clockIsASeam(r *repository, report func(string, int, string)) {
 		case f.dir == "internal/term" || f.dir == "internal/ballot" || f.dir == pacePackage || f.path == "record/decide.go":
 			bypasses = []string{"Now", "Since", "Until", "Sleep", "After", "Tick", "AfterFunc", "NewTimer", "NewTicker"}
 		case f.dir == "." && !strings.HasPrefix(f.path, "clock"):
-			bypasses = []string{"Now", "Since", "Sleep", "After", "Tick"} // Until is for the deadlines of contexts
+			bypasses = []string{"Now", "Since", "Sleep", "After", "Tick"} // Until is allowed, for context deadlines
 		}
 		if f.test || bypasses == nil {
 			continue
 		}
-		name := "time" // under which f imports it
+		name := "time" // the name under which f imports package time
 		for _, spec := range f.syntax.Imports {
 			if spec.Path.Value == `"time"` && spec.Name != nil {
 				name = spec.Name.Name
@@ -206,7 +205,7 @@ func clockIsASeam(r *repository, report func(string, int, string)) {
 	}
 }
 
-// nothingIsLeftToDo keeps notes to oneself out of the code.
+// nothingIsLeftToDo forbids to-do markers in comments.
 func nothingIsLeftToDo(r *repository, report func(string, int, string)) {
 	note := regexp.MustCompile(`\b(TO` + `DO|FIX` + `ME|X` + `XX)\b`)
 	for _, f := range r.files {
@@ -220,7 +219,7 @@ func nothingIsLeftToDo(r *repository, report func(string, int, string)) {
 	}
 }
 
-// within returns the folder of the package p if it is one of ours.
+// within returns the directory of the package p, and whether p is part of this repository.
 func within(p string) (dir string, ours bool) {
 	if p == Root {
 		return ".", true
@@ -228,13 +227,13 @@ func within(p string) (dir string, ours bool) {
 	return strings.CutPrefix(p, Root+"/")
 }
 
-// top returns the first element of a folder's path: the floor it stands on.
+// top returns the first element of a directory's path, which determines its layer.
 func top(dir string) string {
 	first, _, _ := strings.Cut(dir, "/")
 	return first
 }
 
-// moduleOf returns the folder of the module that dir belongs to.
+// moduleOf returns the directory of the module that dir belongs to.
 func (r *repository) moduleOf(dir string) string {
 	for dir != "." && r.modules[dir] == "" {
 		dir = path.Dir(dir)

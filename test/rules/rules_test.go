@@ -26,7 +26,7 @@ func TestTheRepositoryKeepsTheRules(t *testing.T) {
 	}
 }
 
-// sound is a small repository that keeps all rules.
+// sound returns a small repository that follows all rules.
 func sound() map[string]string {
 	return map[string]string{
 		"go.mod":                   "module github.com/pawlock/pawl\n\ngo 1.26.0\n",
@@ -50,7 +50,7 @@ func sound() map[string]string {
 	}
 }
 
-// planted is a way to break each rule, and a piece of what is said of it.
+// planted has a violation of each rule, and a part of the expected message.
 var planted = []struct {
 	name, path, text string
 	want             string

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// parallelIsTheBudgets leaves -parallel to testserver.Run. A package that raises it takes the
-// processors of the packages beside it.
+// parallelIsTheBudgets checks that only testserver.Run sets -parallel. A package that raised it would
+// take CPU time from the packages that run concurrently.
 func parallelIsTheBudgets(r *repository, report func(string, int, string)) {
 	flag := regexp.MustCompile("^[\"`]-*test\\.parallel\\b")
 	for _, f := range r.files {
@@ -35,11 +35,11 @@ func synctestIsWrapped(r *repository, report func(string, int, string)) {
 	}
 }
 
-// shortOnlySkips keeps -short from making a test smaller. CI does not repeat a test that has
-// passed whole with -short, so its large form would never run.
+// shortOnlySkips checks that -short only skips tests, and never shrinks them. CI does not rerun a test
+// that has passed completely with -short, so its large form would never run.
 func shortOnlySkips(r *repository, report func(string, int, string)) {
 	for _, f := range r.files {
-		var guard ast.Expr // the condition of the last if that skips
+		var guard ast.Expr // the condition of the last if statement that skips
 		for n := range ast.Preorder(f.syntax) {
 			switch n := n.(type) {
 			case *ast.IfStmt:

@@ -39,13 +39,14 @@ import (
 	"time"
 )
 
-// packagesPerProcessor is more than one, because most tests wait most of the time.
+// packagesPerProcessor is how many packages run concurrently per processor. It is more than one,
+// because most tests mostly wait.
 const packagesPerProcessor = 2
 
 type options struct {
 	watch        []string // patterns of the packages that run under the race detector
-	twice        []string // patterns of those among them that run without it too
-	race, noRace bool     // for all tests, whatever they need
+	twice        []string // patterns of the watched packages that also run without it
+	race, noRace bool     // turn the race detector on or off for all tests, whatever they request
 	short        bool
 	verbose      bool
 	count        int
@@ -85,7 +86,7 @@ type runner struct {
 	scratch  string
 	binaries map[build]string
 
-	mu      sync.Mutex // guards out too
+	mu      sync.Mutex // also guards out
 	results []result
 }
 
@@ -120,8 +121,8 @@ func (o options) runAll(ctx context.Context, patterns []string) error {
 
 var crashLine = regexp.MustCompile(`(?m)^(panic:|fatal error:|SIG[A-Z]+:|WARNING: DATA RACE).*`)
 
-// summary returns nil if all tests have passed. Otherwise it tells in short why not, because the
-// end of a long log may be all that somebody sees.
+// summary returns nil if all tests have passed. Otherwise it returns a short description of the
+// failures, because readers may see only the end of a long log.
 func summary(results []result) error {
 	const maxReasons, maxLength = 5, 600
 	var reasons, commands []string
@@ -141,7 +142,8 @@ func summary(results []result) error {
 	return errors.New(text + "To run them again:\n" + strings.Join(commands, "\n"))
 }
 
-// round compiles the jobs and then runs them. A test that fails is a result, and no error.
+// round compiles the jobs and runs them. A failing test is recorded as a result, and is not returned
+// as an error.
 func (r *runner) round(ctx context.Context, jobs []job, atOnce int) error {
 	if err := r.compile(ctx, jobs); err != nil {
 		return err

@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// A pass has the tests of a build that have passed whole in the run with -short.
+// A pass lists the tests of a build that passed, without skipping a subtest, in the run with -short.
 type pass struct {
 	Tests []string
-	All   bool // the build has no other test
+	All   bool // Tests covers the whole build
 }
 
-// readPassed returns the pass of each build.
-// CI runs make test and then make test-all, and would run those twice. With -short a test either
-// skips or does all its work: test/rules sees to that.
+// readPassed returns the tests of each build that have already passed. CI runs make test and then make
+// test-all, which would otherwise run them twice. Skipping them is safe, because test/rules ensures
+// that with -short a test either skips or runs in full.
 func (o options) readPassed() (passed map[string]pass, err error) {
 	if o.passed == "" || o.short {
 		return nil, nil

@@ -17,14 +17,14 @@ import (
 	"github.com/pawlock/pawl/test/internal/testlog"
 )
 
-// A result is what became of a job.
+// A result is the outcome of a job.
 type result struct {
 	job
 	err             error
 	stdout, stderr  string
 	log             testlog.Log
 	later           []testserver.Later
-	took, processor time.Duration // the second includes the servers that the tests have waited for
+	took, processor time.Duration // wall and CPU time; the CPU time includes servers that the tests have reaped
 }
 
 func (r *runner) run(ctx context.Context, j job) result {
@@ -32,14 +32,14 @@ func (r *runner) run(ctx context.Context, j job) result {
 	cmd := exec.CommandContext(ctx, r.binaries[j.build], "-test.v", "-test.paniconexit0", "-test.timeout="+r.timeout.String(),
 		fmt.Sprint("-test.short=", r.short), fmt.Sprint("-test.count=", r.count), "-test.cpu="+r.cpu,
 		"-test.run="+pattern(j.only), "-test.skip="+pattern(j.without))
-	later := "" // a test that has asked for this job stays in it
+	later := "" // a job for selected tests can't defer them again
 	if len(j.only) == 0 {
 		later = r.binaries[j.build] + ".later"
 	}
 	var stdout, stderr strings.Builder
 	cmd.Dir, cmd.Stdout, cmd.Stderr = j.Dir, &stdout, &stderr
 	cmd.Env = append(cmd.Environ(), testserver.LaterEnv+"="+later)
-	cmd.WaitDelay = time.Minute // a child that the test leaves behind has the pipe open
+	cmd.WaitDelay = time.Minute // a child that the test leaves running keeps the pipe open
 	began := time.Now()
 	res.err = cmd.Run()
 	res.took = time.Since(began)
@@ -69,7 +69,7 @@ func pattern(tests []string) string {
 	return strings.Join(each, "|")
 }
 
-// readLater returns each test in the file once.
+// readLater returns the deferred tests that the file lists, without duplicates.
 func readLater(name string) (all []testserver.Later, err error) {
 	text, err := os.ReadFile(name)
 	if errors.Is(err, os.ErrNotExist) {
@@ -84,7 +84,7 @@ func readLater(name string) (all []testserver.Later, err error) {
 	return all, err
 }
 
-// command returns what to type to run the tests that have failed.
+// command returns the command that reruns the failed tests.
 func (res result) command() string {
 	tests := res.log.TopLevel("FAIL")
 	if len(tests) == 0 {

@@ -15,7 +15,7 @@ import (
 )
 
 func runSamples(t *testing.T, o options, packages ...string) (string, error) {
-	t.Setenv("TMPDIR", t.TempDir()) // a budget of their own
+	t.Setenv("TMPDIR", t.TempDir()) // gives the sample tests their own CPU budget
 	var out strings.Builder
 	o.out, o.count, o.timeout, o.noRace = &out, 1, time.Hour, true
 	err := o.runAll(t.Context(), append(packages, "./testdata/sample"))
@@ -33,7 +33,7 @@ func TestEachTestRunsOnceAndThoseThatNeedTheMachineLast(t *testing.T) {
 	out, err := runSamples(t, options{verbose: true}, "./testdata/other/sample")
 	got := ran(out)
 	if len(got) > 3 {
-		slices.Sort(got[:3]) // the two packages run at once
+		slices.Sort(got[:3]) // the two packages run concurrently
 	}
 	if want := []string{"other", "quick", "slow", "watched", "alone"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q, %v, want %q\n%s", got, err, want, out)

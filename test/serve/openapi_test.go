@@ -16,7 +16,7 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// Requests and answers are as openapi.yaml describes them, with no field more or less.
+// Requests and responses match openapi.yaml, with no extra or missing field.
 func TestAnswersAreAsDescribed(t *testing.T) {
 	text, err := os.ReadFile("../../serve/openapi.yaml")
 	if err != nil {
@@ -29,13 +29,13 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 	if err := doc.Validate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	doc.Servers = nil // the paths of the test begin at the root
+	doc.Servers = nil // the test's paths have no server prefix
 	router, err := gorillamux.NewRouter(doc)
 	if err != nil {
 		t.Fatal(err)
 	}
 	h := newHandler(t, memory.New(nil))
-	described := make(map[string]bool) // method, path and status
+	described := make(map[string]bool) // the methods and paths that were tested
 	send := func(method, path, body string, want int) map[string]any {
 		t.Helper()
 		r := newRequest(method, path, body)
@@ -106,7 +106,7 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 
 	for path, item := range doc.Paths.Map() {
 		for method := range item.Operations() {
-			if name := method + " " + path; !described[name] && path != "/v1/events" { // its answer has no end
+			if name := method + " " + path; !described[name] && path != "/v1/events" { // its response is an endless stream
 				t.Errorf("%s: described, and not tested here", name)
 			}
 		}

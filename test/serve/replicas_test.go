@@ -27,7 +27,7 @@ import (
 	"github.com/pawlock/pawl/serve"
 )
 
-// backend returns a backend on r with connections of its own, as each server has them.
+// backend returns a backend on r with its own connections, as each server has.
 func backend(t testing.TB, r *testserver.Redis) driver.Backend {
 	rdb := goredis.NewClient(&goredis.Options{Addr: r.Addr, ReadTimeout: time.Minute})
 	t.Cleanup(func() { rdb.Close() })
@@ -44,9 +44,9 @@ func newHandler(t testing.TB, b driver.Backend) *serve.Handler {
 	return h
 }
 
-// A crowd of clients uses two servers at once, over a network that loses answers, and sends
-// some requests twice, the copy late and to the other server. The servers are restarted
-// meanwhile. No two clients ever have the same lock.
+// Many clients use two servers concurrently, while the servers are restarted. The network drops
+// responses, and duplicates some requests, whose copies arrive late at the other server. No two
+// clients may ever hold the same lock.
 func TestTwoServersBehindABadNetwork(t *testing.T) {
 	t.Parallel()
 	r := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -88,7 +88,7 @@ func TestTwoServersBehindABadNetwork(t *testing.T) {
 	}
 }
 
-// A network sends each request to one of the servers, and is bad.
+// A network sends each request to a random server, and injects faults.
 type network struct {
 	servers    []string
 	lost, late atomic.Int64
@@ -97,7 +97,7 @@ type network struct {
 
 var errNoAnswer = errors.New("no answer")
 
-// post sends in, and decodes the answer into out.
+// post sends in as JSON, and decodes the response into out.
 func (n *network) post(path string, in, out any) (int, error) {
 	body, _ := json.Marshal(in)
 	send := func(ctx context.Context, server string) (int, []byte, error) {
@@ -114,7 +114,7 @@ func (n *network) post(path string, in, out any) (int, error) {
 	first := rand.IntN(2)
 	timeout := 5 * time.Second
 	switch rand.IntN(8) {
-	case 0: // the client, or a proxy, sends it once more
+	case 0: // the client or a proxy sends a duplicate
 		n.late.Add(1)
 		n.copies.Go(func() {
 			time.Sleep(rand.N(time.Second))
@@ -122,7 +122,7 @@ func (n *network) post(path string, in, out any) (int, error) {
 		})
 	case 1: // the client hangs up too early
 		timeout = rand.N(3 * time.Millisecond)
-	case 2: // the answer is lost
+	case 2: // the response is lost
 		n.lost.Add(1)
 		_, _, _ = send(context.Background(), n.servers[first])
 		return 0, errNoAnswer
@@ -136,7 +136,7 @@ func (n *network) post(path string, in, out any) (int, error) {
 	return status, err
 }
 
-// use acquires key, works with it and mostly releases it, as the documents tell clients to.
+// use acquires key, works with it and usually releases it, following the documented client protocol.
 func (n *network) use(h *history.History, resource *history.Resource, key string) {
 	in := map[string]any{"key": key, "ttl_ms": 400, "wait_ms": rand.IntN(2) * 500, "id": uuid.NewString()}
 	var got struct {
@@ -187,7 +187,7 @@ func (n *network) use(h *history.History, resource *history.Resource, key string
 		}
 	}
 	if rand.IntN(8) == 0 {
-		return // it crashes
+		return // simulate a crash
 	}
 	h.Ended(hold, time.Now())
 	for range 5 {

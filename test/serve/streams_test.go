@@ -24,9 +24,9 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// BenchmarkStreams runs pawl serve on Redis with 100,000 locks and 1,000 streams. A tenth of
-// the viewers never read. Meanwhile 50 clients renew locks with a TTL of 10 s. An operation is
-// a new list for each viewer, so give it -benchtime 10x.
+// BenchmarkStreams runs pawl serve on Redis with 100,000 locks and 1,000 event streams. A tenth of the
+// viewers never read. Meanwhile 50 clients renew locks with a TTL of 10 s. Each iteration delivers a
+// new list to every viewer that reads, so run it with -benchtime 10x.
 func BenchmarkStreams(b *testing.B) {
 	const locks, streams, clients, limit = 100_000, 1000, 50, 256e6
 	r := testserver.StartRedis(b, testserver.RedisOptions{})
@@ -71,7 +71,7 @@ func BenchmarkStreams(b *testing.B) {
 			}
 		})
 	}
-	all.Go(func() { // so that each scan finds another list
+	all.Go(func() { // keep changing the locks, so that each scan finds a different list
 		for i := 0; ctx.Err() == nil; i++ {
 			if _, err := store.Acquire(b.Context(), driver.Claim{Key: fmt.Sprint("brief/", i), ID: identity.Next(), Weight: 1, Capacity: 1, TTL: 2 * time.Second}); err != nil {
 				b.Error(err)
@@ -130,7 +130,7 @@ func BenchmarkStreams(b *testing.B) {
 	}
 }
 
-// startProgram builds pawl, and lets it serve store.
+// startProgram builds the CLI, and runs pawl serve on store.
 func startProgram(b *testing.B, store string) (address string, pid int) {
 	program := filepath.Join(b.TempDir(), "pawl")
 	if out, err := exec.Command("go", "build", "-C", "../../cmd/pawl", "-o", program).CombinedOutput(); err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/pawlock/pawl/internal/ballot"
 )
 
-// A Model is the model of one key at a node, to be compared with a real one.
+// A Model simulates one key on one node, so that tests can compare it with a real server.
 type Model struct {
 	node     *Node
 	snapshot Node // the state after a restart
@@ -25,16 +25,15 @@ type Operation struct {
 	NotAfter time.Time // to Acquire and Rejoin: the deadline, on the node's clock; zero for none
 }
 
-// NewModel returns the model of a node that has run for long. Without quarantine
-// it is one that takes a counter as it finds it and grants after a restart as
-// before.
+// NewModel returns the model of a node that has been running for a long time. If quarantine is false,
+// the node trusts whatever counter it finds, and grants immediately after a restart.
 func NewModel(quarantine bool) *Model {
 	n := newNode(1)
 	n.strict = quarantine
 	return &Model{node: n}
 }
 
-// The settings of every node's quarantine: the longest TTL, and what is added to it.
+// The quarantine settings of every node. A quarantine lasts for the longest TTL plus the slack.
 const (
 	MaxTTL = maxTTL
 	Slack  = quarantine - maxTTL
@@ -52,10 +51,10 @@ func (m *Model) Plant(x Mutant) { m.mutant = x }
 // Raise raises the counter to floor, whoever holds. Only a mutant asks for that.
 func (m *Model) Raise(floor uint64) { m.node.fence.counter = max(m.node.fence.counter, floor) }
 
-// Bootstrap lets the node grant at once that would begin with a quarantine.
+// Bootstrap lets a new node grant immediately, without the initial quarantine.
 func (m *Model) Bootstrap(now time.Time) { m.node.bootstrap(now.UnixMicro()) }
 
-// Do carries out o at the time now of the node's clock.
+// Do executes o. The argument now is the time on the node's clock.
 func (m *Model) Do(o Operation, now time.Time) Reply {
 	at := now.UnixMicro()
 	notAfter := int64(0)
@@ -74,31 +73,30 @@ func (m *Model) Do(o Operation, now time.Time) Reply {
 	}
 }
 
-// Holder returns what holds the key at the time now of the node's clock, "" if
-// nothing does, and the last token that was given out.
+// Holder returns the nonce and the token of the key's holder at the node's time now, and the last
+// token that was issued. The nonce is "" if the key is free.
 func (m *Model) Holder(now time.Time) (nonce string, value, last uint64) {
 	m.node.expire(now.UnixMicro())
 	return m.node.lock.nonce, m.node.lock.value, m.node.fence.counter
 }
 
-// Flush forgets everything.
+// Flush deletes all of the node's data, like FLUSHALL.
 func (m *Model) Flush() { m.node.flush() }
 
-// Snapshot keeps the state for Restart, and Forget drops what was kept.
+// Snapshot saves the state for Restart. Forget discards the saved state.
 func (m *Model) Snapshot() { m.snapshot = *m.node }
 func (m *Model) Forget()   { m.snapshot = Node{} }
 
-// Restart starts the node anew from its snapshot.
+// Restart restarts the node from its snapshot.
 func (m *Model) Restart() { m.node.restart(m.snapshot, m.node.run+1) }
 
-// Ends returns when what holds the key ends, and false if nothing does.
+// Ends returns when the current hold expires, or false if the key is free.
 func (m *Model) Ends() (time.Time, bool) {
 	return time.UnixMicro(m.node.lock.until), m.node.lock.nonce != ""
 }
 
-// Turns reports whether the claim or the quarantine that has the key ends by itself
-// between from and to. A client that does not know the node's time to the microsecond
-// can't tell then how the node will answer.
+// Turns reports whether the key's hold or the node's quarantine expires between from and to. If so, a
+// client can't predict the node's reply, because it does not know the node's time to the microsecond.
 func (m *Model) Turns(from, to time.Time) bool {
 	in := func(until int64) bool { return until >= from.UnixMicro() && until <= to.UnixMicro() }
 	return m.node.lock.nonce != "" && in(m.node.lock.until) || m.node.strict && in(m.node.marker.until)

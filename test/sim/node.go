@@ -2,35 +2,35 @@ package sim
 
 import "time"
 
-// Every node of a simulated quorum has these settings, as a real one does.
+// The settings of every node in a simulated quorum. A real node has the same kinds of settings.
 const (
 	maxTTL     = time.Second
-	delta      = time.Second // how far node clocks may be apart; quarantine >= 2 delta
+	delta      = time.Second // the maximum skew between node clocks; quarantine >= 2 delta
 	quarantine = 2*delta + 500*time.Millisecond
-	incJump    = 1 << 20 // how far ahead of a counter of another incarnation a token begins
+	incJump    = 1 << 20 // the least that a token exceeds a counter from before a restart
 	tokenLimit = 1<<53 - 1
 )
 
-// A Node is the model of a quorum's node: the state of one key, and the
-// operations as pure steps on it. Its clock is the wall clock of the server,
-// which may be set, in microseconds.
+// A Node models one node of a quorum. It has the state of one key, and its operations are
+// deterministic state transitions. Times are in microseconds on the server's wall clock, which may
+// jump.
 type Node struct {
-	run    int // identifies the running server
+	run    int // identifies the server process, like Redis's run_id
 	lock   lock
 	fence  fence
 	marker marker
-	strict bool // the restart quarantine is on
+	strict bool // the restart quarantine is enabled
 }
 
-// A lock is a hold as the node keeps it.
+// A lock is the node's record of a hold.
 type lock struct {
-	nonce string // "" is none
+	nonce string // "" if the key is free
 	value uint64
 	until int64
 }
 
-// A fence is the counter of the key: the last token given out, by which
-// incarnation of the server, and to whom.
+// A fence is the key's token counter. It records the last token that was issued, the run of the server
+// that issued it, and the nonce that received it.
 type fence struct {
 	known   bool
 	counter uint64
@@ -38,39 +38,38 @@ type fence struct {
 	nonce   string
 }
 
-// A marker tells a server that runs on from one that has been restarted, or has
-// lost its memory.
+// A marker lets a node detect that it has restarted or lost its data.
 type marker struct {
 	known bool
 	run   int
-	until int64 // no grants before
-	floor int64 // no token below
+	until int64 // the node grants nothing before this time
+	floor int64 // the node issues no token below this
 }
 
-// newNode returns a server that runs for long.
+// newNode returns a node that has been running for a long time, and so is not quarantined.
 func newNode(run int) *Node {
 	return &Node{run: run, marker: marker{known: true, run: run}, strict: true}
 }
 
-// A Reply is a node's answer.
+// A Reply is a node's response to an operation.
 type Reply struct {
 	Code  Code
 	Value uint64 // granted
 	Last  uint64 // the last token of the key
 	Now   int64  // the node's clock
-	Left  int64  // of the claim in the way
+	Left  int64  // the remaining TTL of the conflicting claim
 }
 
-// A Code is what a node says.
+// A Code is the outcome of an operation.
 type Code uint8
 
 const (
 	Done     Code = iota
-	Busy          // another claim holds
-	NotYours      // the claim does not hold
-	Late          // the request came after its sender's deadline
+	Busy          // another claim holds the key
+	NotYours      // the claim does not hold the key
+	Late          // the request arrived after its sender's deadline
 	Quarantined
-	Overflow // no token is left
+	Overflow // the counter has reached its limit
 	Died     // any other error of a real server
 )
 
@@ -79,33 +78,33 @@ func (c Code) String() string {
 	return [...]string{"done", "busy", "not yours", "late", "quarantined", "overflow", "died"}[c]
 }
 
-// restart loses all that is not in the snapshot, and the run_id.
+// restart resets the node to snapshot, and gives it a new run_id.
 func (n *Node) restart(snapshot Node, run int) {
 	strict := n.strict
 	*n = snapshot
 	n.run, n.strict = run, strict
 }
 
-// bootstrap lets a node grant at once of which somebody knows that nothing was
-// granted there.
+// bootstrap lets the node grant immediately. The caller must know that the node has never granted
+// anything.
 func (n *Node) bootstrap(now int64) {
 	n.marker = marker{known: true, run: n.run, until: now, floor: max(n.marker.floor, now+2*delta.Microseconds())}
 }
 
-// flush forgets everything; the server runs on.
+// flush deletes all data, without a restart.
 func (n *Node) flush() {
 	n.lock, n.fence, n.marker = lock{}, fence{}, marker{}
 }
 
-// expire drops the lock when its time is over.
+// expire removes the lock if its TTL has elapsed.
 func (n *Node) expire(now int64) {
 	if n.lock.nonce != "" && n.lock.until <= now {
 		n.lock = lock{}
 	}
 }
 
-// acquire makes one attempt to grant nonce: cand is the client's candidate,
-// notAfter its deadline on this node's clock, 0 for none.
+// acquire makes one attempt to grant the key to nonce. cand is the token that the client proposes.
+// notAfter is the client's deadline on this node's clock, or 0 for none.
 func (n *Node) acquire(m *Mutant, nonce string, ttl time.Duration, cand uint64, notAfter, now int64) Reply {
 	n.expire(now)
 	if notAfter > 0 && now > notAfter {
@@ -172,8 +171,8 @@ func (n *Node) next(now int64) uint64 {
 	}
 }
 
-// quarantined reports whether the node may have lost what it granted, so that it
-// must not grant before all of that has ended.
+// quarantined reports whether the node must not grant yet, because it may have lost holds that have
+// not expired.
 func (n *Node) quarantined(now int64) bool {
 	q := quarantine.Microseconds()
 	if !n.marker.known || n.marker.run != n.run {
@@ -186,8 +185,8 @@ func (n *Node) quarantined(now int64) bool {
 	return now < n.marker.until
 }
 
-// renew restarts the TTL of exactly the hold (nonce, value), and raises the
-// counter to floor. A confirmation is the same.
+// renew resets the TTL of the hold that matches both nonce and value, and raises the counter to floor.
+// A confirmation is the same operation.
 func (n *Node) renew(m *Mutant, nonce string, value, floor uint64, ttl time.Duration, now int64) Reply {
 	n.expire(now)
 	mine := n.lock.nonce == nonce && n.lock.value == value
@@ -199,15 +198,15 @@ func (n *Node) renew(m *Mutant, nonce string, value, floor uint64, ttl time.Dura
 		return Reply{Code: NotYours, Now: now}
 	}
 	if !n.fence.known && !m.RenewRecreates {
-		return Reply{Code: NotYours, Now: now} // it vanished under a live lock: no vote
+		return Reply{Code: NotYours, Now: now} // the counter vanished under a live lock, so the node must not vote
 	}
 	n.fence.counter = max(n.fence.counter, floor)
 	n.lock.until = now + ttl.Microseconds()
 	return Reply{Code: Done, Value: n.lock.value, Last: n.fence.counter, Now: now}
 }
 
-// release ends what nonce holds, whatever its value. A client that knows of no
-// grant, value 0, is told nothing about one.
+// release removes the hold of nonce, whatever its token. If value is 0, the client knows of no grant,
+// so the reply is Done even if nonce holds nothing.
 func (n *Node) release(nonce string, value uint64, now int64) Reply {
 	n.expire(now)
 	if n.lock.nonce != nonce {

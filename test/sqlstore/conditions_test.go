@@ -13,20 +13,21 @@ import (
 	"github.com/pawlock/pawl/sqlstore"
 )
 
-// Each dialect has a test of its own, so that a mutant starts only one server.
+// Each dialect has a separate test, so that checking a mutant starts only one server.
 
 func TestConditionsOfPostgreSQL(t *testing.T) {
 	t.Parallel()
 	d := onPostgres(t, testserver.SharedPostgres(t), "ENCODING LATIN1")
 	conditions(t, d, "k")
-	conditions(t, d, "tür") // which has two rows
+	conditions(t, d, "tür") // in this encoding, a non-ASCII key has two rows
 }
 
 func TestConditionsOfMariaDB(t *testing.T) { t.Parallel(); conditions(t, mariaDB(t), "k") }
 func TestConditionsOfMySQL(t *testing.T)   { t.Parallel(); conditions(t, mySQL(t), "k") }
 func TestConditionsOfSQLite(t *testing.T)  { t.Parallel(); conditions(t, sqliteFile(t), "k") }
 
-// conditions breaks each condition of a swap alone.
+// conditions violates each precondition of a swap in isolation, and checks that the swap does not
+// write.
 func conditions(t *testing.T, d *database, key string) {
 	ctx, db := t.Context(), d.open()
 	store, _ := sqlstore.Records(db, d.dialect)
@@ -58,7 +59,7 @@ func conditions(t *testing.T, d *database, key string) {
 	held := acquire(t, b, mutex(key, time.Hour))
 	want(t, "another claim's transaction", sqlstore.Transact(ctx, db, d.dialect, unaware{mutex(key, time.Hour)}, nil, func(*sql.Tx) error { return nil }), driver.ErrLost)
 	if d.dialect == sqlstore.SQLite {
-		return // one transaction writes at a time
+		return // SQLite allows only one writing transaction
 	}
 	r, err := store.Load(ctx, key)
 	want(t, "load", err, nil)

@@ -40,7 +40,7 @@ func TestConformance(t *testing.T) {
 				store.Crash = func() {
 					d.server.Kill()
 					d.server.Start()
-					for _, db := range all { // which may have dead connections
+					for _, db := range all { // flush dead connections out of the pools
 						for db.PingContext(context.Background()) != nil {
 							time.Sleep(10 * time.Millisecond)
 						}

@@ -21,15 +21,15 @@ import (
 	"github.com/pawlock/pawl/sqlstore/pgnotify"
 )
 
-// A database is a server, or a file, with the tables of the locks.
+// A database is a database on a server, or an SQLite file, with pawl's tables.
 type database struct {
 	dialect sqlstore.Dialect
 	notify  bool                 // waiters are woken by NOTIFY
 	server  *testserver.Database // nil for a file
-	name    string               // on the server
+	name    string               // the database's name on the server, or the file's path
 	driver  string
 	source  func(addr string) string
-	own     func(*testing.T) *database // one of its kind whose server may crash
+	own     func(*testing.T) *database // starts the same kind of database on a server that the test may crash
 	t       *testing.T
 }
 
@@ -40,20 +40,20 @@ func (d *database) addr() string {
 	return d.server.Addr
 }
 
-// open connects as another process.
+// open returns a new connection pool, as a separate process would have.
 func (d *database) open() *sql.DB { return d.connect(d.addr()) }
 
-// connect is open through a proxy.
+// connect is like open, but connects to addr, such as a proxy's address.
 func (d *database) connect(addr string) *sql.DB { return connect(d.t, d.driver, d.source(addr)) }
 
-// in returns d with connections that end with t.
+// in returns a copy of d whose connections are closed when t ends.
 func (d *database) in(t *testing.T) *database {
 	c := *d
 	c.t = t
 	return &c
 }
 
-// backend is that of package pgnotify or sqlstore.
+// backend returns a pgnotify backend if d.notify is set, and otherwise a sqlstore backend.
 func (d *database) backend(db *sql.DB) driver.Backend {
 	if d.notify {
 		return pgnotify.New(db)
@@ -63,7 +63,7 @@ func (d *database) backend(db *sql.DB) driver.Backend {
 
 var databases atomic.Int32
 
-// createDatabase returns the name of a new one, and closes admin.
+// createDatabase creates a database, and returns its name. It closes admin.
 func createDatabase(t *testing.T, admin *sql.DB, options string) string {
 	defer admin.Close()
 	name := fmt.Sprint("db", databases.Add(1))
@@ -91,7 +91,7 @@ func postgresWithNotify(t *testing.T) *database {
 	return d
 }
 
-// pgBouncer is a PostgreSQL behind a PgBouncer of its own, in transaction mode.
+// pgBouncer returns a PostgreSQL database behind its own PgBouncer, in transaction mode.
 func pgBouncer(t *testing.T) *database {
 	d := postgresWithNotify(t)
 	direct := d.source
@@ -130,7 +130,7 @@ func connect(t *testing.T, driver, source string) *sql.DB {
 	return db
 }
 
-// ready creates the tables, twice, and one for the data of the tests.
+// ready creates pawl's tables, and a table for test data. It migrates twice, which must be harmless.
 func ready(t *testing.T, d *database) *database {
 	t.Helper()
 	d.t = t
@@ -161,8 +161,8 @@ func eachDatabase(t *testing.T, test func(t *testing.T, d *database)) {
 	on(t, "SQLite", sqliteFile, test)
 }
 
-// eachStore runs a whole suite in each dialect, and with package pgnotify. A suite has many
-// cases at once, so two run at a time.
+// eachStore runs a whole suite in each dialect, and with package pgnotify. It runs only two suites at
+// a time, because each runs many cases concurrently.
 func eachStore(t *testing.T, test func(t *testing.T, d *database)) {
 	var all sync.WaitGroup
 	places := make(chan struct{}, 2)
@@ -178,8 +178,8 @@ func eachStore(t *testing.T, test func(t *testing.T, d *database)) {
 	all.Wait()
 }
 
-// on runs test on a database of its own. Most tests wait most of the time, so they run
-// together.
+// on runs test as a subtest with its own database. Such subtests run in parallel, because they mostly
+// wait.
 func on(t *testing.T, name string, start func(*testing.T) *database, test func(t *testing.T, d *database)) {
 	t.Run(name, func(t *testing.T) {
 		t.Parallel()
@@ -217,8 +217,9 @@ func eventually(t *testing.T, db *sql.DB, query string, args ...any) {
 	})
 }
 
-// busyBehindTransaction wants ErrHeld before the deadline. That answer takes a part of the
-// time that the caller has, so a machine that stalls needs a later deadline.
+// busyBehindTransaction checks that an acquire that a transaction blocks returns ErrHeld before its
+// deadline. The backend uses up a fraction of the caller's timeout first, so if the machine stalls,
+// this retries with a longer one.
 func busyBehindTransaction(t *testing.T, b driver.Backend, key string) {
 	t.Helper()
 	var err error

@@ -9,8 +9,9 @@ import (
 	"github.com/pawlock/pawl/sqlstore"
 )
 
-// With synchronous_commit=off PostgreSQL answers before a commit is on disk. Not so if the
-// commit has a lock. Without the setting in its statements this fails at once.
+// With synchronous_commit=off, PostgreSQL responds before a commit is on disk. A commit that grants or
+// renews a lock must be flushed anyway. This test fails immediately if pawl's statements don't
+// override the setting.
 func TestPostgresHasALockOnDiskThoughCommitsAreNot(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartPostgres(t)
@@ -20,7 +21,7 @@ func TestPostgresHasALockOnDiskThoughCommitsAreNot(t *testing.T) {
 	}
 	onDisk := func(what string, write func() error) {
 		t.Helper()
-		var before string // where the log was to go on
+		var before string // the WAL position before the write
 		if err := db.QueryRowContext(t.Context(), "SELECT pg_current_wal_insert_lsn()").Scan(&before); err != nil {
 			t.Fatal(err)
 		}
@@ -36,7 +37,7 @@ func TestPostgresHasALockOnDiskThoughCommitsAreNot(t *testing.T) {
 		}
 	}
 	b := sqlstore.New(db, sqlstore.PostgreSQL)
-	for range 20 { // the server may flush by itself now and then
+	for range 20 { // repeat, because a background flush may hide a missing one
 		var c driver.Claim
 		for _, what := range []string{"the first grant", "another grant"} {
 			onDisk(what, func() error {

@@ -27,9 +27,9 @@ var faultsFor = flag.Duration("sqlstore.faults", 8*time.Second, "how long each d
 
 const faultsTTL = 2 * time.Second
 
-// The server is killed and starts again. Connections are cut, and requests come late.
-// Clients are paused between a read and a write. Still two clients never hold the lock at
-// once, and tokens rise.
+// The server is killed and restarted, connections are reset, and requests are delayed. Clients are
+// paused between a read and a write. Even so, two clients never hold the lock at the same time, and
+// tokens increase.
 func TestNobodyOverlapsWhileDatabasesFail(t *testing.T) {
 	for name, start := range map[string]func(*testing.T) *database{
 		"PostgreSQL": postgresWithFsync,
@@ -84,23 +84,22 @@ func postgresWithFsync(t *testing.T) *database {
 	return d
 }
 
-// A pausing store belongs to a client that is paused now and then, after it has read a record
-// and before it writes.
+// A pausing store simulates a client that is sometimes paused between reading a record and writing it.
 type pausing struct{ record.Store }
 
 func (p pausing) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
 	if rand.IntN(50) == 0 {
 		time.Sleep(rand.N(2 * faultsTTL))
-		ctx = context.WithoutCancel(ctx) // it has looked at the deadline before
+		ctx = context.WithoutCancel(ctx) // as if the deadline was checked just before the pause
 	}
 	return p.Store.Swap(ctx, key, old, w)
 }
 
-// childEnv has the SQLite database in the processes that are killed.
+// childEnv passes the SQLite data source to the child processes that get killed.
 const childEnv = "PAWL_TEST_SQLITE_CHILD"
 
-// lockUntilKilled acquires and releases a lock again and again. While it can rely on the lock, it
-// prints the ID, the token, when the request was sent, and the time.
+// lockUntilKilled repeatedly acquires and releases a lock. While the lease is valid, it prints the ID,
+// the token, the time of the request, and the current time.
 func lockUntilKilled(source string) error {
 	db, err := sql.Open("sqlite", source)
 	if err != nil {
@@ -114,7 +113,7 @@ func lockUntilKilled(source string) error {
 		sent := time.Now()
 		lease, err := client.Mutex("k").Acquire(context.Background())
 		if err != nil {
-			continue // the others kept the file busy
+			continue // other processes kept the file busy
 		}
 		for range 3 {
 			if now := time.Now(); lease.Valid() {
@@ -126,8 +125,8 @@ func lockUntilKilled(source string) error {
 	}
 }
 
-// Processes write to an SQLite file all the time, and are killed. Still two never hold the
-// lock at once, and tokens rise.
+// Processes continuously write to an SQLite file, and are killed. Even so, two never hold the lock at
+// the same time, and tokens increase.
 func TestNobodyOverlapsWhileWritersOfSQLiteAreKilled(t *testing.T) {
 	for _, journal := range []string{"delete", "wal"} {
 		t.Run(journal, func(t *testing.T) {
@@ -199,7 +198,7 @@ func killWriter(ctx context.Context, source string, saw *history.History) error 
 		if c.ID != id {
 			id, hold = c.ID, saw.Granted(c, time.Unix(0, sent), time.Unix(0, now))
 		}
-		saw.Renewed(hold, time.Unix(0, now), 0) // the process relied on it until then
+		saw.Renewed(hold, time.Unix(0, now), 0) // the process relied on the lease until then
 	}
 	_ = child.Wait() // it was killed
 	if id == "" || failed.Len() > 0 {

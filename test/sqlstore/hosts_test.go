@@ -17,9 +17,10 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Package pgnotify tests in virtual time which host is chosen, and when.
+// Which host is chosen, and when, is tested in package pgnotify, in virtual time.
 
-// patient gives each host an hour, so no host is passed over, and a client that waits for a frozen one fails.
+// patient gives each host an hour to connect. No host is skipped for being slow, and a client that
+// waits for a frozen host fails the test.
 const patient = "?connect_timeout=3600"
 
 func openURL(t *testing.T, url string) driver.Backend {
@@ -39,7 +40,7 @@ func renew(t *testing.T, b driver.Backend, c driver.Claim) error {
 	})
 }
 
-// untilRefused waits until call fails for two servers, with those words.
+// untilRefused waits until call fails with ErrTwoServers, and a message that contains words.
 func untilRefused(t *testing.T, words string, call func() error) {
 	t.Helper()
 	polltest.UntilNil(t, "a refusal with "+words, func() error {

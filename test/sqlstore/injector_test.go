@@ -19,18 +19,18 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/faulttest"
 )
 
-// An injectingDriver passes each statement through the suite of faults. Its connections cost
-// nothing, because the statements of all plays share one real pool.
+// An injectingDriver is a SQL driver that passes each statement through the fault injector. Its
+// connections are cheap, because all fault cases share one real pool.
 type injectingDriver struct {
 	in       *faulttest.Injector
 	primary  *sql.DB
 	replica  func(context.Context) (*sql.DB, error) // nil if there is none
 	broken   error                                  // what the real driver returns for a broken connection
-	refusal  error                                  // what it returns if the server takes no write now
-	refuses  func(statement string) bool            // nil, or chooses statements that get the refusal
-	source   string                                 // for a connection that listens
-	settings *sync.Map                              // the primary's answers by query, for all plays: they are costly, and never change
-	clients  sync.Map                               // those whose IDs this play has written
+	refusal  error                                  // what it returns if the server currently rejects writes
+	refuses  func(statement string) bool            // if not nil, selects statements that fail with refusal
+	source   string                                 // the data source for a LISTEN connection
+	settings *sync.Map                              // caches the primary's settings by query, for all cases: they are slow to read, and never change
+	clients  sync.Map                               // the set of clients whose IDs this case has written
 }
 
 func (d *injectingDriver) Driver() sqldriver.Driver { return d.primary.Driver() }
@@ -57,7 +57,7 @@ func (c *injectedConn) Close() error {
 }
 
 func (c *injectedConn) ExecContext(ctx context.Context, query string, args []sqldriver.NamedValue) (sqldriver.Result, error) {
-	if strings.Contains(query, "pg_terminate_backend") { // the session is not this connection's own
+	if strings.Contains(query, "pg_terminate_backend") { // skip it, because other cases share the real session
 		return sqldriver.ResultNoRows, nil
 	}
 	return send(ctx, c, query, args, func(ctx context.Context, db *sql.DB, args []any) (sqldriver.Result, error) {
@@ -97,7 +97,7 @@ func send[T any](ctx context.Context, c *injectedConn, query string, named []sql
 	r := faulttest.Request[T]{Name: statementName(query), Refusal: c.d.refusal, RefusesCopy: true, Do: func(ctx context.Context) (T, error) {
 		return do(context.WithoutCancel(ctx), c.d.primary, args)
 	}}
-	if r.Name == "pragma" { // it does not leave the connection
+	if r.Name == "pragma" { // a pragma only affects the connection, so it gets no faults
 		return r.Do(ctx)
 	}
 	if c.d.refuses != nil && c.d.refuses(r.Name) {
@@ -121,7 +121,7 @@ func send[T any](ctx context.Context, c *injectedConn, query string, named []sql
 	return answer, err
 }
 
-// statementName tells the statements of package sqlstore apart.
+// statementName returns a short name for a statement of package sqlstore.
 func statementName(query string) string {
 	for _, s := range [][2]string{
 		{"PRAGMA", "pragma"}, {"DELETE", "sweep"}, {"INTO pawl_turn", "turn"}, {"INSERT", "create"},
@@ -136,7 +136,7 @@ func statementName(query string) string {
 	return "settings"
 }
 
-// A table is the whole answer to a query.
+// A table is the complete result of a query.
 type table struct {
 	columns []string
 	rows    [][]any
@@ -172,7 +172,7 @@ func (t *table) Next(into []sqldriver.Value) error {
 	return nil
 }
 
-// Conn returns a real connection, on which package pgnotify listens. It panics without a server.
+// Conn returns a real connection, on which package pgnotify listens. It panics if it can't connect.
 func (c *injectedConn) Conn() *pgx.Conn {
 	config, err := pgx.ParseConfig(c.d.source)
 	if err == nil {
@@ -188,7 +188,7 @@ func (c *injectedConn) Conn() *pgx.Conn {
 	return c.listening
 }
 
-// notifications is a connection to PostgreSQL that passes each notification through the suite.
+// notifications is a PostgreSQL connection that passes each notification through the fault injector.
 type notifications struct {
 	net.Conn
 	from   *bufio.Reader
@@ -208,7 +208,7 @@ func (n *notifications) Read(p []byte) (int, error) {
 			return 0, err
 		}
 		copies := 1
-		if message[0] == 'A' { // all plays share the channel
+		if message[0] == 'A' { // a notification, which may be another case's, because all share the channel
 			if _, ours := n.d.clients.Load(string(clientOfID.Find(message))); ours {
 				copies = n.stream.Copies("notify")
 			}

@@ -40,7 +40,7 @@ func TestALaggingReplicaDecidesNothing(t *testing.T) {
 	}
 }
 
-// replicatedMariaDB returns a database, its replica that only reads, and a connection to that.
+// replicatedMariaDB returns a database, its read-only replica, and a connection to the replica.
 func replicatedMariaDB(t *testing.T) (d *database, replica *testserver.Database, admin *sql.DB) {
 	d = onMariaDB(t, testserver.StartMariaDB(t, "--log-bin=changes", "--server-id=1"))
 	replica = testserver.StartMariaDB(t, "--server-id=2", "--read-only")
@@ -56,13 +56,15 @@ func catchUp(t *testing.T, primary, replica *sql.DB) {
 	eventually(t, replica, "SELECT @@gtid_slave_pos = ?", end)
 }
 
-// decidesNothing needs a replica that has the claim gone, and gets no later change.
+// decidesNothing checks that requests that reach a lagging replica are rejected, and never decided
+// from its stale data. The replica must still show the claim gone as a holder, and must receive no
+// later change.
 func decidesNothing(t *testing.T, d *database, replica string, gone driver.Claim) {
 	ctx, endpoint := t.Context(), testserver.StartProxy(t, d.addr())
 	db := d.connect(endpoint.Addr)
 	b := d.backend(db)
 	held := acquire(t, b, mutex("held beside "+gone.Key, time.Hour))
-	want(t, "a second holder", try(t, b, mutex(gone.Key, time.Hour)), driver.ErrHeld) // b remembers the row of the replica
+	want(t, "a second holder", try(t, b, mutex(gone.Key, time.Hour)), driver.ErrHeld) // b now caches the row that the replica has
 	want(t, "release", d.backend(d.open()).Release(ctx, gone), nil)
 
 	endpoint.Retarget(replica)
@@ -93,7 +95,7 @@ func decidesNothing(t *testing.T, d *database, replica string, gone driver.Claim
 		}
 	}
 
-	// The next connection of the pool leads to the replica, and the one after it to the primary.
+	// The pool's next connection goes to the replica, and the one after it to the primary.
 	db.SetMaxIdleConns(4)
 	for what, send := range map[string]func() error{
 		"a free key": func() error { return try(t, b, mutex(gone.Key, time.Hour)) },
@@ -113,7 +115,8 @@ func decidesNothing(t *testing.T, d *database, replica string, gone driver.Claim
 	want(t, "the primary has the grant", try(t, d.backend(d.open()), mutex(gone.Key, time.Hour)), driver.ErrHeld)
 }
 
-// A reader of Aurora has read_only=0, and runs no replication that a client could see.
+// This simulates an Aurora reader, which has read_only=0, and runs no replication that a client could
+// see.
 func TestAServerWithInnoDBReadOnlyDecidesNothing(t *testing.T) {
 	t.Parallel()
 	ctx, d := t.Context(), onMariaDB(t, testserver.StartMariaDB(t))

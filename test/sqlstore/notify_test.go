@@ -18,7 +18,7 @@ import (
 	"github.com/pawlock/pawl/sqlstore/pgnotify"
 )
 
-// A client of pgnotify remembers its queries.
+// A client is a pgnotify backend that records its queries.
 type client struct {
 	driver.Backend
 	mu      sync.Mutex
@@ -50,8 +50,9 @@ func (c *client) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.TraceQu
 
 type queryKey struct{}
 
-// A query counts when it has ended, because a waiter looks often until LISTEN is answered. One that
-// was interrupted does not count: after a pause of the server the pool repeats it at once.
+// TraceQueryEnd records a query only when it has finished, because a waiter polls quickly until LISTEN
+// has returned. It ignores an interrupted query, which the pool retries immediately after a server
+// stall.
 func (c *client) TraceQueryEnd(ctx context.Context, conn *pgx.Conn, _ pgx.TraceQueryEndData) {
 	if ctx.Err() != nil {
 		return
@@ -82,7 +83,7 @@ func (c *client) await(t *testing.T, n int, prefix string) {
 	polltest.Until(t, fmt.Sprintf("the client has sent %q %d times", prefix, n), func() bool { return c.sent(prefix) >= n })
 }
 
-// wait puts a claim into the queue of key. The channel gets the error of Wait.
+// wait queues a claim for key, and returns a channel that receives the result of Wait.
 func (c *client) wait(t *testing.T, key string) <-chan error {
 	t.Helper()
 	claim := mutex(key, time.Hour)
@@ -105,7 +106,7 @@ func TestAWaiterWithNotifyAsksOnceASecond(t *testing.T) {
 	held := acquire(t, holder, mutex("k", time.Hour))
 	done := waiter.wait(t, "k")
 	waiter.await(t, 1, listen)
-	waiter.await(t, waiter.sent("")+5, "") // the last ones that it sends before it is told
+	waiter.await(t, waiter.sent("")+5, "") // skip the last fast polls, from before the waiter learns that it is listening
 	start, before := time.Now(), waiter.sent("")
 	waiter.await(t, before+6, "")
 	took := time.Since(start)
@@ -133,7 +134,7 @@ func TestAWaiterListensAgain(t *testing.T) {
 		eventually(t, d.open(), `SELECT count(pg_terminate_backend(pid)) > 0 FROM pg_stat_activity
 WHERE query LIKE 'LISTEN pawl_lock%' AND state = 'idle' AND datname = current_database()`)
 	}
-	// Now the waiter looks by itself, until it listens again.
+	// Now the waiter polls, until it is listening again.
 	if err := holder.Release(t.Context(), held); err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +143,7 @@ WHERE query LIKE 'LISTEN pawl_lock%' AND state = 'idle' AND datname = current_da
 	}
 }
 
-// In transaction mode LISTEN would succeed, and the notifications would go to others.
+// In transaction mode, LISTEN would succeed, but the notifications would go to other clients.
 func TestNobodyListensBehindPgBouncer(t *testing.T) {
 	t.Parallel()
 	d := pgBouncer(t)
@@ -162,7 +163,7 @@ func TestNobodyListensBehindPgBouncer(t *testing.T) {
 	}
 }
 
-// A listener whose process is frozen would fill the server's queue of notifications.
+// A listener whose process is frozen would fill up the server's notification queue.
 func TestTheServerEndsAListenerThatIsSilent(t *testing.T) {
 	t.Parallel()
 	d := postgres(t)

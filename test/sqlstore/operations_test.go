@@ -58,7 +58,8 @@ func TestOperationsOfPostgreSQL(t *testing.T) {
 	})
 }
 
-// switchover makes the open connection one that only reads. A new one writes.
+// switchover makes the pool's only connection read-only with the statement demote, and checks that a
+// renewal succeeds on a new connection.
 func switchover(t *testing.T, db *sql.DB, d sqlstore.Dialect, demote string) {
 	db.SetMaxOpenConns(1)
 	b := sqlstore.New(db, d)

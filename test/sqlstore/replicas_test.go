@@ -17,8 +17,8 @@ import (
 	"github.com/pawlock/pawl/sqlstore"
 )
 
-// keepLocks takes a lock through each of dbs. Their connections stay open while the primary
-// changes, and the locks must go on at the successor.
+// keepLocks acquires a lock through each of dbs, and calls change to switch the primary while their
+// connections stay open. The locks must still be held on the successor.
 func keepLocks(t *testing.T, d *database, successor *sql.DB, dbs map[string]*sql.DB, change func()) {
 	leases := make(map[string]*pawl.Lease)
 	for key, db := range dbs {
@@ -89,7 +89,7 @@ func TestGaleraHasOneHolderAndRefusesHeld(t *testing.T) {
 	opened := 0
 	storetest.Run(t, func() driver.Backend { opened++; return d.backend(d.connect(nodes[opened%2].Addr)) })
 	together(t, 4, func(i int) error { return cycles(t, d.backend(dbs[i%2]), "shared") })
-	for n := range 40 { // on new keys, and on keys that both nodes know
+	for n := range 40 { // alternate between new keys and keys that both nodes know
 		var errs [2]error
 		claims := []driver.Claim{mutex(fmt.Sprint(n/2), time.Minute), mutex(fmt.Sprint(n/2), time.Minute)}
 		together(t, 2, func(i int) error { errs[i] = try(t, d.backend(dbs[i]), claims[i]); return nil })
@@ -105,7 +105,7 @@ func TestGaleraHasOneHolderAndRefusesHeld(t *testing.T) {
 		want(t, "release", d.backend(dbs[winner]).Release(t.Context(), claims[winner]), nil)
 	}
 
-	// While its tables are locked, the second node applies nothing.
+	// While its tables are locked, the second node applies no changes.
 	admin, err := dbs[1].Conn(t.Context())
 	want(t, "connect", err, nil)
 	defer admin.Close()

@@ -17,7 +17,7 @@ func TestTheTableStaysSmall(t *testing.T) {
 		t.Skip("locks 5000 times")
 	}
 	t.Parallel()
-	d := ownPostgres(t) // a transaction of another test would keep old versions
+	d := ownPostgres(t) // another test's transaction would keep old row versions alive
 	db := d.open()
 	b := sqlstore.New(db, d.dialect)
 	for range 5000 {
@@ -45,7 +45,7 @@ func TestUnusedKeysLeaveNoRow(t *testing.T) {
 			}
 		}
 		held := acquire(t, b, mutex("held", 30*24*time.Hour))
-		// Three days pass for the rows of the old keys, and for the one that is held.
+		// Age the rows of the old keys, and that of the held key, by three days.
 		if _, err := db.ExecContext(t.Context(), "UPDATE pawl_lock SET day = day - 3"); err != nil {
 			t.Fatal(err)
 		}
@@ -79,7 +79,7 @@ func TestAMissingTableIsSaid(t *testing.T) {
 	})
 }
 
-// A client that vanishes in a key's first acquire leaves one of the two rows of MySQL.
+// On MySQL, a key has two rows. A client that dies during the key's first acquire may leave only one.
 func TestHalfOfAKeyDoesNoHarm(t *testing.T) {
 	t.Parallel()
 	test := func(t *testing.T, d *database) {
@@ -90,7 +90,7 @@ func TestHalfOfAKeyDoesNoHarm(t *testing.T) {
 				t.Fatal("the second row was written")
 			}
 		}
-		run(t, db, "DROP TRIGGER vanish", // and some years pass for two rows
+		run(t, db, "DROP TRIGGER vanish", // and age two of the rows by years
 			`UPDATE pawl_turn SET state = REPLACE(state, '"day":2', '"day":1') WHERE name <> 'young'`)
 		for _, key := range []string{"m", "n", "o"} {
 			want(t, "a new key", cycles(t, d.backend(db), key), nil)
@@ -107,7 +107,7 @@ func TestHalfOfAKeyDoesNoHarm(t *testing.T) {
 	on(t, "MySQL", mySQL, test)
 }
 
-// Without a strict sql_mode MySQL would cut the record off, and nobody could read it.
+// Without a strict sql_mode, MySQL would truncate the record, which makes it unreadable.
 func TestAFullRowOfMySQLIsRefused(t *testing.T) {
 	t.Parallel()
 	d := mySQL(t)

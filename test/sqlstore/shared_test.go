@@ -37,7 +37,7 @@ func TestTheWireFails(t *testing.T) {
 	}, test)
 }
 
-// BenchmarkCrowd compares stores that write the whole queue of a key with Redis.
+// BenchmarkCrowd compares Redis with the stores that rewrite a key's whole queue on each change.
 func BenchmarkCrowd(b *testing.B) {
 	rdb := redis.NewClient(&redis.Options{Addr: testserver.StartRedis(b, testserver.RedisOptions{}).Addr})
 	defer rdb.Close()

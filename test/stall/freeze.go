@@ -12,19 +12,19 @@ import (
 	"syscall"
 )
 
-// Requests of ptrace(2) that package syscall lacks.
+// The ptrace(2) requests that package syscall lacks.
 const (
 	ptraceSeize     = 0x4206
 	ptraceInterrupt = 0x4207
 )
 
-// freeze halts the victims, calls during, and lets them go on. It does not call during if all
-// of them have ended.
+// freeze halts the victims, calls the function during, and resumes them. It skips that call if all
+// victims have exited.
 //
-// It halts them as a debugger does, and sends no signal. SIGCONT would also wake a process
-// that the test has stopped itself, and pawl run would pass it on to its command. The kernel
-// lets a traced thread go on when the tracing thread ends. So the victims thaw even if this
-// program is killed, and a process that the test has stopped stays stopped.
+// It halts them with ptrace, not with signals. SIGCONT would also wake a process that the test itself
+// has stopped, and pawl run would forward it to its command. The kernel resumes a traced thread when
+// the tracing thread exits. The victims therefore resume even if this program is killed, and a process
+// that the test has stopped stays stopped.
 func freeze(victims []process, during func()) error {
 	return onThreadThatEnds(func() error {
 		halted := 0
@@ -42,31 +42,32 @@ func freeze(victims []process, during func()) error {
 	})
 }
 
-// onThreadThatEnds calls f on a thread that ends afterwards.
+// onThreadThatEnds calls f on an OS thread that exits afterwards.
 func onThreadThatEnds(f func() error) error {
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // Go ends the thread of a goroutine that returns while locked
+		runtime.LockOSThread() // Go terminates the thread of a goroutine that returns while locked
 		if syscall.Gettid() != os.Getpid() {
 			done <- f()
 			return
 		}
-		// Go never ends the main thread. While we hold it, the next goroutine gets another.
+		// Go never terminates the main thread. Keep it locked, so that the next goroutine gets another
+		// thread.
 		defer runtime.UnlockOSThread()
 		done <- onThreadThatEnds(f)
 	}()
 	return <-done
 }
 
-// halt halts all threads of p, and returns how many those were. It looks again until it finds
-// no new one, because a thread that still runs can start another.
+// halt halts all threads of p, and returns their number. It rescans until it finds no new thread,
+// because a thread that is still running can start another.
 func halt(p process) (halted int, err error) {
 	seen := make(map[int]bool)
 	for found := true; found; {
 		found = false
-		threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", p.pid)) // none, if it has ended
+		threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", p.pid)) // empty if the process has exited
 		if now, ok := readProcess(p.pid); !ok || now.began != p.began {
-			break // it has ended, and its ID may be another's
+			break // the process has exited, and its PID may have been reused
 		}
 		for _, entry := range threads {
 			tid, _ := strconv.Atoi(entry.Name())
@@ -93,9 +94,10 @@ func hasEnded(tid int) bool {
 	return !ok || p.state == "Z" || p.state == "X"
 }
 
-// isTraced reports whether a debugger has the thread, or another run of this program.
+// isTraced reports whether the thread is already traced, by a debugger or by another run of this
+// program.
 func isTraced(tid int) bool {
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", tid)) // empty, if it has ended
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", tid)) // empty if the thread has exited
 	return tracer.Match(status)
 }
 

@@ -63,7 +63,7 @@ import (
 type options struct {
 	seeds   []uint64
 	run     string
-	pause   []string // patterns of packages whose goroutines pause, in place of freezes
+	pause   []string // if set, pause goroutines in these packages instead of freezing processes
 	count   int
 	verbose bool
 	out     io.Writer
@@ -153,7 +153,7 @@ func (o options) stall(ctx context.Context, patterns []string) error {
 	return o.judge(all)
 }
 
-// A result is what became of one run of a test binary.
+// A result is the outcome of one run of a test binary.
 type result struct {
 	dir     string
 	seed    uint64
@@ -161,19 +161,19 @@ type result struct {
 	log     testlog.Log
 	failed  bool
 	took    time.Duration
-	freezes []string // or pauses
+	freezes []string // a line for each freeze or pause
 }
 
 func (o options) runOnce(ctx context.Context, binary, dir string, seed uint64) (result, error) {
-	// The shell stays between us and the test. The kernel would report each freeze of a direct
-	// child to cmd.Wait, which would take it for the end.
+	// Run the test under a shell. The kernel would report each freeze of a direct child to cmd.Wait,
+	// which would mistake it for an exit.
 	cmd := exec.CommandContext(ctx, "sh", "-c", `"$@"; exit $?`, "sh", binary, "-test.paniconexit0", "-test.timeout=1h",
 		"-test.run="+o.run, fmt.Sprint("-test.count=", o.count), "-test.v")
 	var out bytes.Buffer
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &out, &out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = 10 * time.Second // a child that the test leaves behind has the pipe open
+	cmd.WaitDelay = 10 * time.Second // a child that the test leaves running keeps the pipe open
 	disturb := func(running context.Context) ([]string, error) {
 		return freezeProcesses(running, cmd.Process.Pid, seed)
 	}
@@ -190,11 +190,11 @@ func (o options) runOnce(ctx context.Context, binary, dir string, seed uint64) (
 	running, ended := context.WithCancel(ctx)
 	go func() {
 		defer ended()
-		_ = cmd.Wait() // ProcessState has the verdict
+		_ = cmd.Wait() // ProcessState has the exit status
 	}()
 	freezes, err := disturb(running)
 	if err != nil {
-		_ = cmd.Cancel() // it may have ended
+		_ = cmd.Cancel() // the process may have exited already
 	}
 	<-running.Done()
 	if err = errors.Join(err, ctx.Err()); err != nil {

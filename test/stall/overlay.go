@@ -23,8 +23,8 @@ import (
 
 const pausePackage = "github.com/pawlock/pawl/test/stall/pause"
 
-// writeOverlay copies the source of the packages that match patterns into scratch, with pauses.
-// It returns the file that tells the compiler of the copies.
+// writeOverlay copies the source of the packages that match patterns into scratch, with calls of
+// pause.At inserted. It returns the file for the go command's -overlay flag.
 func writeOverlay(ctx context.Context, patterns []string, scratch string) (string, error) {
 	files, err := golist.Sources(ctx, patterns)
 	if err != nil || len(files) == 0 {
@@ -54,7 +54,7 @@ func withPauses(file string, source []byte) ([]byte, error) {
 		return nil, err
 	}
 	starts := statements(tree)
-	if len(starts) == 0 || tree.Name.Name == path.Base(pausePackage) { // that one can't import itself
+	if len(starts) == 0 || tree.Name.Name == path.Base(pausePackage) { // package pause can't import itself
 		return source, nil
 	}
 	done := set.Position(tree.Name.End()).Offset
@@ -68,7 +68,7 @@ func withPauses(file string, source []byte) ([]byte, error) {
 	return append(text, source[done:]...), nil
 }
 
-// statements returns where the statements of all blocks and cases begin, in order.
+// statements returns the sorted start positions of the statements in all blocks and cases.
 func statements(tree *ast.File) (starts []token.Pos) {
 	for node := range ast.Preorder(tree) {
 		var list []ast.Stmt
@@ -82,7 +82,7 @@ func statements(tree *ast.File) (starts []token.Pos) {
 		}
 		for _, s := range list {
 			switch s.(type) {
-			case *ast.CaseClause, *ast.CommClause: // nothing may stand before them
+			case *ast.CaseClause, *ast.CommClause: // no statement may precede a case clause
 			default:
 				starts = append(starts, s.Pos())
 			}
@@ -92,13 +92,14 @@ func statements(tree *ast.File) (starts []token.Pos) {
 	return starts
 }
 
-// notePauses makes cmd, which was built with the overlay, pause by the seed and note that in the file log.
+// notePauses configures cmd, which was built with the overlay, to derive its pauses from seed, and to
+// record them in the file log.
 func notePauses(cmd *exec.Cmd, seed uint64, log string) error {
 	cmd.Env = append(cmd.Environ(), fmt.Sprint(pause.SeedVariable, "=", seed), pause.LogVariable+"="+log)
 	return os.WriteFile(log, nil, 0o666)
 }
 
-// awaitPauses returns the lines of log, one for each pause, when ctx has ended.
+// awaitPauses waits until ctx is done, and returns the lines of log, one for each pause.
 func awaitPauses(ctx context.Context, log string) ([]string, error) {
 	<-ctx.Done()
 	text, err := os.ReadFile(log)

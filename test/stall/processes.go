@@ -11,20 +11,20 @@ import (
 	"strings"
 )
 
-// A process is what /proc/PID/stat says of one.
+// A process has the fields of /proc/PID/stat that this command needs.
 type process struct {
 	pid, parent int
 	name        string
-	state       string // T if a signal has stopped it, t if it is frozen, Z if it has ended
-	began       int    // in ticks since the machine started
+	state       string // T if a signal has stopped it, t if it is frozen, Z if it has exited
+	began       int    // the start time, in ticks since boot
 }
 
-// processes has the children of each process, oldest first.
+// processes maps each PID to its children, oldest first.
 type processes map[int][]process
 
 func readProcesses() processes {
 	all := make(processes)
-	entries, _ := os.ReadDir("/proc") // without it there is nobody to freeze, and the report says 0 freezes
+	entries, _ := os.ReadDir("/proc") // without /proc nothing is frozen, and the report shows 0 freezes
 	for _, e := range entries {
 		if pid, err := strconv.Atoi(e.Name()); err == nil {
 			if p, ok := readProcess(pid); ok {
@@ -52,7 +52,7 @@ func readProcess(pid int) (p process, ok bool) {
 	return p, true
 }
 
-// below returns the descendants of pid, each before its own.
+// below returns the descendants of pid, each before its children.
 func (all processes) below(pid int) (found []process) {
 	for _, p := range all[pid] {
 		found = append(append(found, p), all.below(p.pid)...)

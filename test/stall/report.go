@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// report prints a result, and the tests that it has skipped.
+// report prints a result, and the tests that were skipped in it.
 func (o options) report(r result) {
 	switch {
 	case o.verbose:
@@ -22,7 +22,7 @@ func (o options) report(r result) {
 	if r.failed {
 		verdict = "FAIL"
 	} else if !r.ran() || len(r.freezes) == 0 {
-		verdict = "none" // it has shown nothing
+		verdict = "none" // the run proves nothing
 	}
 	if tests := r.log.TopLevel("SKIP"); len(tests) > 0 {
 		skipped = "  skipped: " + strings.Join(tests, " ")
@@ -30,7 +30,7 @@ func (o options) report(r result) {
 	fmt.Fprintf(o.out, "%s %s  seed %d  %.0fs  %d %ss%s\n", verdict, r.dir, r.seed, r.took.Seconds(), len(r.freezes), o.disturbance(), skipped)
 }
 
-// disturbance returns the word for what happens to the tests.
+// disturbance returns "pause" or "freeze", depending on the mode.
 func (o options) disturbance() string {
 	if len(o.pause) > 0 {
 		return "pause"
@@ -43,7 +43,8 @@ func (r result) matches() bool {
 	return !strings.Contains("\n"+r.output, "\ntesting: warning: no tests to run")
 }
 
-// ran reports whether a test has passed that did more than start subtests which skipped.
+// ran reports whether any test or subtest without subtests has passed. A parent whose subtests were
+// all skipped does not count.
 func (r result) ran() bool {
 	tests := slices.Collect(maps.Keys(r.log.Verdicts))
 	return r.matches() && slices.ContainsFunc(tests, func(test string) bool {
@@ -51,7 +52,8 @@ func (r result) ran() bool {
 	})
 }
 
-// judge returns an error if a test has failed, or if a package has not run a test during a freeze.
+// judge returns an error if a test has failed, or if a package was not really tested, because all its
+// tests were skipped or it had no freeze.
 func (o options) judge(all []result) error {
 	if failed := slices.DeleteFunc(slices.Clone(all), func(r result) bool { return !r.failed }); len(failed) > 0 {
 		return o.listFailures(failed)
@@ -75,11 +77,11 @@ func (o options) judge(all []result) error {
 	return errors.Join(errs...)
 }
 
-// listFailures prints the command that repeats each failure, and returns what to do.
+// listFailures prints the command that reproduces each failure, and returns an error with advice.
 func (o options) listFailures(failed []result) error {
 	fmt.Fprintln(o.out)
 	for _, r := range failed {
-		// Another choice of tests would move the freezes, so the command keeps it.
+		// Keep the same selection of tests, because a different one would shift where the freezes hit.
 		command := fmt.Sprintf("make stall PACKAGES=%s SEEDS=%d", r.dir, r.seed)
 		if o.run != "" {
 			command += " RUN='" + o.run + "'"

@@ -12,17 +12,17 @@ import (
 	"github.com/pawlock/pawl/test/stall/pause"
 )
 
-// longest is the longest freeze, which every test must bear.
+// longest is the longest freeze, which every test must survive.
 const longest = pause.Longest
 
-// A step is a time in which all processes run, and the freeze after it.
+// A step is an interval in which all processes run, followed by a freeze.
 type step struct {
 	run, frozen time.Duration
-	test        bool    // it hits the test process, whatever else there is
-	which       float64 // else this one of the test's descendants, from 0 to 1
+	test        bool    // freeze the test process, even if it has descendants
+	which       float64 // otherwise selects a descendant, as a fraction from 0 to 1
 }
 
-// steps returns the function that draws the steps of a seed.
+// steps returns a generator of random steps for a seed.
 func steps(seed uint64) func() step {
 	r := rand.New(rand.NewPCG(seed, 0))
 	first := true
@@ -31,15 +31,15 @@ func steps(seed uint64) func() step {
 		if r.IntN(2) == 0 {
 			s.frozen = time.Duration(r.Int64N(int64(longest)))
 		}
-		if first { // from 10 ms to 1 s, so that it hits short runs too
+		if first { // freeze after 10 ms to 1 s, so that short runs are hit too
 			s.run, first = time.Duration(float64(10*time.Millisecond)*math.Pow(100, r.Float64())), false
 		}
 		return s
 	}
 }
 
-// freezeProcesses freezes the test, which is the child of shell, and its descendants until ctx ends. It
-// returns a line for each freeze.
+// freezeProcesses repeatedly freezes the test process, which is the child of shell, or one of its
+// descendants, until ctx is done. It returns a line for each freeze.
 func freezeProcesses(ctx context.Context, shell int, seed uint64) (freezes []string, err error) {
 	began, next := time.Now(), steps(seed)
 	for {
@@ -63,8 +63,8 @@ func freezeProcesses(ctx context.Context, shell int, seed uint64) (freezes []str
 	}
 }
 
-// choose returns the test process alone, or one of its descendants with all below that: a
-// server may consist of several processes.
+// choose returns the processes to freeze: either the test process alone, or one of its descendants
+// with its whole subtree, because a server may consist of several processes.
 func (s step) choose(all processes, shell int) []process {
 	below := all.below(shell)
 	if len(below) == 0 {
@@ -78,7 +78,7 @@ func (s step) choose(all processes, shell int) []process {
 	return append([]process{p}, all.below(p.pid)...)
 }
 
-// sleep reports whether d has passed before ctx ended.
+// sleep waits for d, and returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):

@@ -16,7 +16,7 @@ import (
 	"github.com/pawlock/pawl/test/internal/testlog"
 )
 
-// seedThatHits returns a seed whose first freeze is late enough for a test to have begun, and long.
+// seedThatHits returns a seed whose first freeze is long, and late enough that a test has started.
 func seedThatHits(test bool) uint64 {
 	for seed := uint64(0); ; seed++ {
 		if s := steps(seed)(); s.test == test && s.frozen == longest && s.run > 500*time.Millisecond {

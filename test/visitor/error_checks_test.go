@@ -21,7 +21,7 @@ func TestTheGoSamplesCheckTheirErrors(t *testing.T) {
 		if err != nil || d.IsDir() {
 			return err
 		}
-		rel, _ := filepath.Rel(repo, name) // both are absolute
+		rel, _ := filepath.Rel(repo, name) // can't fail: both paths are absolute
 		for _, sample := range goSamples(t, name) {
 			samples++
 			unchecked, err := uncheckedCalls(sample)

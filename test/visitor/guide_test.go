@@ -7,7 +7,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// runGuides runs every command of each guide, as it is written but for the port, and in order.
+// runGuides runs every command of each guide in order, changing only the port.
 func runGuides(t *testing.T, repo string) {
 	testserver.Require(t, "redis", "redis-server", "redis-cli")
 	testserver.Require(t, "etcd", "etcd")
@@ -30,7 +30,7 @@ func runGuides(t *testing.T, repo string) {
 				t.Fatalf("got %d blocks of commands, want one for each step", commands)
 			}
 			out := run(t, repo, nil, "bash", "-c", strings.ReplaceAll(script, "6399", testserver.FreePort(t)))
-			// redis-cli prints an empty line for a key that is taken, and 0 and 1 for the two EVAL.
+			// redis-cli prints an empty line if the key is held, and 0 and 1 for the two EVAL commands.
 			for _, want := range append(guide.wants, "OK\n\n", "OK\n0\n1\n") {
 				if !strings.Contains(out, want) {
 					t.Errorf("the commands print no %q:\n%s", want, out)
@@ -40,8 +40,8 @@ func runGuides(t *testing.T, repo string) {
 	}
 }
 
-// TestTheReadmesAgree looks for the commands of the Portuguese README in the English
-// one, where they are run.
+// TestTheReadmesAgree checks that each command of the Portuguese README is also in the English one,
+// whose commands another test runs.
 func TestTheReadmesAgree(t *testing.T) {
 	english := read(t, "../..", "README.md")
 	commands := 0

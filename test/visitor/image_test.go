@@ -14,7 +14,7 @@ import (
 // before. The go command must accept its build, and the image must have the notices.
 func TestTheDockerfileBuildsWhatIsHere(t *testing.T) {
 	repo := clone(t)
-	stages, made := map[string]bool{}, map[string]bool{"/etc/ssl/certs/ca-certificates.crt": true} // the base image's
+	stages, made := map[string]bool{}, map[string]bool{"/etc/ssl/certs/ca-certificates.crt": true} // the base image provides this file
 	placed := map[string]bool{}
 	entry := ""
 	for line := range strings.Lines(read(t, repo, "Dockerfile")) {
@@ -52,7 +52,7 @@ func TestTheDockerfileBuildsWhatIsHere(t *testing.T) {
 				t.Fatalf("Dockerfile: got %q, want a go build -o", line)
 			}
 			made[m[1]] = true
-			// -n has the go command read it all, and build nothing.
+			// With -n, the go command loads all packages, but builds nothing.
 			run(t, repo, nil, "bash", "-c", "("+strings.Replace(rest, "go build", "go build -n", 1)+") 2>/dev/null")
 		case "ENTRYPOINT":
 			entry = strings.Trim(rest, `["]`)
@@ -69,8 +69,8 @@ func TestTheDockerfileBuildsWhatIsHere(t *testing.T) {
 	}
 }
 
-// TestTheImagesHaveTheGoOfTheModule compares the images that the program is built and
-// tested in with go.mod.
+// TestTheImagesHaveTheGoOfTheModule checks that the Dockerfile and the CI workflows use the Go version
+// in go.mod.
 func TestTheImagesHaveTheGoOfTheModule(t *testing.T) {
 	want := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindStringSubmatch(read(t, "../..", "go.mod"))[1]
 	for _, name := range []string{"Dockerfile", ".github/workflows/linux.yml", ".github/workflows/ci.yml"} {

@@ -13,8 +13,8 @@ const root = "github.com/pawlock/pawl"
 // Go compiles pawl anew for each version that a test publishes. Optimizing it would double that time.
 const unoptimized = distFlags + " '-gcflags=" + root + "/...=-N -l -dwarf=false'"
 
-// publish commits the files of repo to a branch main, and pins it. It returns the environment
-// of a user whose module cache has no pawl yet.
+// publish commits the files of repo to the branch main, and runs make pin. It returns the environment
+// of a user whose module cache does not contain pawl yet.
 func publish(t *testing.T, repo string) []string {
 	goenv := func(name string) string { return strings.TrimSpace(run(t, repo, nil, "go", "env", name)) }
 	gopath := t.TempDir()
@@ -44,7 +44,7 @@ func moduleCache(t *testing.T, from string) string {
 	return cache
 }
 
-// followInstall runs the commands for go get in install.md. The last of them make the settings stay.
+// followInstall runs the go get commands in install.md. The last block makes the settings permanent.
 func followInstall(t *testing.T, repo string, env []string) {
 	_, section, _ := strings.Cut(read(t, repo, "docs/start/install.md"), "## With Go\n")
 	section, _, _ = strings.Cut(section, "\n## ")
@@ -56,8 +56,8 @@ func followInstall(t *testing.T, repo string, env []string) {
 	run(t, repo, env, "bash", "-ec", steps[2].text)
 }
 
-// getEveryLibrary uses each public module from a module of its own, without the clone's workspace.
-// followInstall has told git where pawl is.
+// getEveryLibrary imports each public module from a new module, outside the clone's workspace. It
+// relies on followInstall, which has told git where to find pawl.
 func getEveryLibrary(t *testing.T, repo string, env []string) {
 	libraries := strings.Fields(run(t, repo, env, ".ci/modules", "libraries"))
 	if len(libraries) < 13 {
@@ -68,7 +68,7 @@ func getEveryLibrary(t *testing.T, repo string, env []string) {
 	}
 }
 
-// get returns the versions of all modules that a user of module has.
+// get builds a new module that imports module at version, and returns the resulting go.mod.
 func get(t *testing.T, env []string, module, version string) string {
 	t.Helper()
 	dir := t.TempDir()

@@ -29,10 +29,10 @@ func TestWhatToWriteInsteadCompilesAndRuns(t *testing.T) {
 			continue // its names are not Go, and test/clients runs its samples
 		}
 		for _, m := range ours.FindAllStringSubmatch(line, -1) {
-			code := strings.ReplaceAll(m[1], `\|`, "|") // as a table has it
+			code := strings.ReplaceAll(m[1], `\|`, "|") // undo the escaping in Markdown tables
 			if strings.HasPrefix(code, "pawl ") || strings.HasPrefix(code, "trap ") {
 				commands++
-				// A shell for each, because a lock may end with its shell.
+				// Run each command in its own shell, because a lock may last until its shell exits.
 				script += fmt.Sprintf("echo migrating.md:%d\nbash <<'END'\n%s\nEND\n", number, code)
 				continue
 			}
@@ -73,7 +73,7 @@ func TestWhatToWriteInsteadCompilesAndRuns(t *testing.T) {
 	t.Run("from one store to another", func(t *testing.T) { holdBothLocks(t, bin) })
 }
 
-// instead begins a program that knows the variables of the document.
+// instead is the start of a program that declares the variables which the document's samples use.
 const instead = `package main
 
 import (

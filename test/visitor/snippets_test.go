@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// The code in the documents of what pawl can do is in tests, and so compiled and run.
+// Every Go sample in these guides and adapter comments must also be in a test, so that it is compiled
+// and run.
 func TestTheCodeInTheDocumentsIsTested(t *testing.T) {
 	repo := clone(t)
 	var tests strings.Builder
@@ -71,7 +72,7 @@ func TestTheGuidesQuoteTheirExamples(t *testing.T) {
 	}
 }
 
-// commented returns the code in the comments of a Go file, as it stands in a document.
+// commented returns the code samples in a Go file's comments, as one Markdown code block.
 func commented(text string) string {
 	var b strings.Builder
 	b.WriteString("```go\n")
@@ -85,8 +86,8 @@ func commented(text string) string {
 	return b.String() + "```\n"
 }
 
-// flat returns text without its indentation and its empty lines, each line between
-// line ends.
+// flat returns text without indentation or empty lines. Every line is preceded and followed by a
+// newline.
 func flat(text string) string {
 	var b strings.Builder
 	b.WriteString("\n")

@@ -13,10 +13,10 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A store stands in for the one that a page of docs/stores names.
+// A store is a test server that replaces the one in the commands of a page in docs/stores.
 type store struct {
 	url   string
-	addrs map[string]string // by the port on the page
+	addrs map[string]string // the real addresses, by the port that the page uses
 }
 
 func startStore(t *testing.T, page string) store {

@@ -86,7 +86,7 @@ func sample(text string) string {
 	return strings.NewReplacer("ANY", `.+`, "LINES", `(?s:.*)`).Replace(regexp.QuoteMeta(text))
 }
 
-// A terminal is a shell that ends at the first command that fails.
+// A terminal is a shell that exits at the first command that fails.
 type terminal struct {
 	t                  *testing.T
 	commands, keyboard io.Writer
@@ -125,7 +125,7 @@ func openTerminal(t *testing.T, dir string, env []string) *terminal {
 
 func (term *terminal) start(commands string) { fmt.Fprint(term.commands, commands) }
 
-// run returns when the commands, and all before them, have ended.
+// run runs commands, and waits until they and all earlier ones have finished.
 func (term *terminal) run(commands string) {
 	term.runs++
 	prompt := fmt.Sprintf("prompt %d:", term.runs)
@@ -133,8 +133,8 @@ func (term *terminal) run(commands string) {
 	term.await(prompt)
 }
 
-// await returns the first text on the screen that matches. A new machine compiles for minutes
-// before that, so only the end of the shell, or of the test's time, ends the wait.
+// await waits until the screen matches pattern, and returns the first match. It has no timeout of its
+// own, because a new machine first compiles for minutes. It fails if the shell exits.
 func (term *terminal) await(pattern string) string {
 	term.t.Helper()
 	for want := regexp.MustCompile(pattern); ; {

@@ -21,7 +21,7 @@ import (
 	"github.com/pawlock/pawl/sqlstore"
 )
 
-// The test binary is the program, too.
+// With LATEWRITE set, the test binary runs as the latewrite command.
 func TestMain(m *testing.M) {
 	if os.Getenv("LATEWRITE") != "" {
 		main()
@@ -30,8 +30,8 @@ func TestMain(m *testing.M) {
 	os.Exit(testserver.Run(m))
 }
 
-// A worker that was stopped past its lease, while another wrote, or has read
-// and is about to write, writes at once when it is continued.
+// A worker is stopped until its lease has expired, and writes immediately when it is continued. By
+// then, another worker has either written, or has read and is about to write.
 func TestTheLateWriteOfAPausedWorker(t *testing.T) {
 	for _, store := range []struct {
 		name  string
@@ -67,7 +67,7 @@ func TestTheLateWriteOfAPausedWorker(t *testing.T) {
 	}
 }
 
-// With the lock and the account in one database no token is needed.
+// If the lock and the account are in the same database, no fencing token is needed.
 func TestTheLateWriteBesideItsLock(t *testing.T) {
 	url, set, balance := startPostgres(t)
 	for name, pause := range map[string]func(*testing.T, string, string, ...string) (int, string){
@@ -81,8 +81,9 @@ func TestTheLateWriteBesideItsLock(t *testing.T) {
 	}
 }
 
-// pausedWhileAnotherWrites runs a worker that adds 10, stops it when it has read the
-// balance, has another add 5, and continues the first. It returns how that ends.
+// pausedWhileAnotherWrites starts a worker that adds 10, and stops it after it has read the balance.
+// It lets another worker add 5, and continues the first. It returns the first worker's exit code and
+// output.
 func pausedWhileAnotherWrites(t *testing.T, url, locks string, flags ...string) (code int, out string) {
 	t.Helper()
 	first, other := overtaken(t, url, locks, flags)
@@ -92,8 +93,8 @@ func pausedWhileAnotherWrites(t *testing.T, url, locks string, flags ...string) 
 	return first.end()
 }
 
-// pausedUntilAnotherHasRead is the same, but the first goes on when the other has read
-// the balance, and before it writes.
+// pausedUntilAnotherHasRead is like pausedWhileAnotherWrites, but continues the first worker between
+// the other's read and write.
 func pausedUntilAnotherHasRead(t *testing.T, url, locks string, flags ...string) (code int, out string) {
 	t.Helper()
 	first, other := overtaken(t, url, locks, flags)
@@ -104,11 +105,11 @@ func pausedUntilAnotherHasRead(t *testing.T, url, locks string, flags ...string)
 	return code, out
 }
 
-// overtaken returns a worker that was stopped past its lease, and the next holder. Both have
-// read the balance. The locks are in the directory locks, or beside the account if that is empty.
+// overtaken returns a stopped worker whose lease has expired, and the next holder. Both have read the
+// balance. The locks are in the directory locks, or in the account's database if locks is "".
 //
-// The first worker asks for an hour. So no pause ends its lease before it has read, and it is
-// not stopped in the middle of a renewal, which would hold up the store.
+// The first worker's TTL is an hour. That way a stall can't expire its lease before it has read, and
+// it is not stopped in the middle of a renewal, which would block the store.
 func overtaken(t *testing.T, url, locks string, flags []string) (first, other *worker) {
 	t.Helper()
 	flags = slices.Concat([]string{"-account", url, "-locks", locks, "-ttl", "1h"}, flags)
@@ -118,7 +119,7 @@ func overtaken(t *testing.T, url, locks string, flags []string) (first, other *w
 	return first, startWorker(t, append(flags, "-add", "5")...)
 }
 
-// shortenLease renews the claim on the account for a moment only, so that it runs out.
+// shortenLease renews the claim on the account with a very short TTL, so that it expires.
 func shortenLease(t *testing.T, url, locks string) {
 	t.Helper()
 	acc, err := openAccount(url)
@@ -133,7 +134,7 @@ func shortenLease(t *testing.T, url, locks string) {
 	storetest.Shorten(t, store, "account", "", 100*time.Millisecond)
 }
 
-// A worker is a process that has read a balance of 100 and waits for a line.
+// A worker is a latewrite process that has read a balance of 100, and waits for a line of input.
 type worker struct {
 	t     *testing.T
 	cmd   *exec.Cmd
@@ -157,7 +158,7 @@ func startWorker(t *testing.T, flags ...string) *worker {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { cmd.Process.Kill() }) // if the test ends before it does
+	t.Cleanup(func() { cmd.Process.Kill() }) // in case the test ends first
 	w := &worker{t, cmd, in, bufio.NewScanner(out)}
 	for w.lines.Scan() && w.lines.Text() != "read 100" {
 	}
@@ -167,14 +168,14 @@ func startWorker(t *testing.T, flags ...string) *worker {
 	return w
 }
 
-// stop stops w. When it is continued it writes at once.
+// stop sends SIGSTOP to w, and waits until it has stopped.
 func (w *worker) stop() {
 	w.t.Helper()
 	w.signal(syscall.SIGSTOP)
 	testserver.AwaitStop(w.t, w.cmd.Process.Pid)
 }
 
-// end has w write, if it can, and returns how it ends.
+// end continues w, lets it attempt its write, and returns its exit code and output.
 func (w *worker) end() (code int, out string) {
 	w.t.Helper()
 	if _, err := fmt.Fprintln(w.in); err != nil {
@@ -184,7 +185,7 @@ func (w *worker) end() (code int, out string) {
 	for w.lines.Scan() {
 		out += w.lines.Text() + "\n"
 	}
-	w.cmd.Wait() // its code is looked at
+	w.cmd.Wait() // the caller checks the exit code
 	return w.cmd.ProcessState.ExitCode(), out
 }
 
@@ -207,7 +208,7 @@ func startPostgres(t *testing.T) (string, func(int), func() string) {
 			t.Fatal(err)
 		}
 	}
-	exec("DROP SCHEMA public CASCADE; CREATE SCHEMA public") // the tests use the server in turn
+	exec("DROP SCHEMA public CASCADE; CREATE SCHEMA public") // the tests share the server, one at a time
 	exec(fencesql.Migration(fencesql.PostgreSQL))
 	exec(sqlstore.Migration(sqlstore.PostgreSQL))
 	exec("CREATE TABLE account (balance int)")

@@ -14,7 +14,7 @@ type lockedAccount struct {
 	lease *pawl.Lease
 }
 
-// raise does nothing: no token is compared.
+// raise does nothing, because this account compares no tokens.
 func (a *lockedAccount) raise(context.Context) error { return nil }
 
 func (a *lockedAccount) setGuarded(ctx context.Context, balance int) error {
@@ -32,8 +32,8 @@ func (a *lockedAccount) setGuarded(ctx context.Context, balance int) error {
 	return tx.Commit()
 }
 
-// An unaware holder was stopped right after it had looked at its lease. So only the
-// database can refuse its write. Your program passes the lease itself.
+// unaware simulates a holder that was stopped right after it checked its lease, so that only the
+// database can reject its write. A real program passes the lease itself.
 type unaware struct{ *pawl.Lease }
 
 func (unaware) Check(time.Duration) error { return nil }

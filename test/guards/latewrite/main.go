@@ -1,18 +1,18 @@
-// Command latewrite is a worker that adds to the balance of an account under a lock,
-// and can be paused in between, for longer than its lease lasts:
+// Command latewrite is a worker that adds to an account's balance under a lock. It can be paused
+// between its read and its write, until its lease has expired:
 //
 //	latewrite -account postgres://... -locks DIR -add 10
 //	latewrite -account redis://...    -locks DIR -add 10 -pause
 //	latewrite -account postgres://...            -add 10 -pause
 //
-// With -pause it waits for a line on its standard input when it has read the balance.
-// Stop the process there (kill -STOP), let another worker add to the same account,
-// continue the first (kill -CONT), and it writes what is no longer true. A guard at
-// the account refuses that, also if the other has only read the balance by then. With
-// -unguarded there is none, and an addition is lost.
+// With -pause, it waits for a line on standard input after it has read the balance. Stop the process
+// there (kill -STOP), let another worker add to the same account, and continue the first (kill -CONT).
+// It then writes a sum that is based on a stale balance. The account's guard rejects that write, even
+// if the other worker has only read the balance so far. With -unguarded there is no guard, and one
+// update is lost.
 //
-// Without -locks the lock is in the database of the account. Then no guard and no token is
-// needed: the transaction that writes asks for the lock.
+// Without -locks, the lock is in the account's database. Then no guard or token is needed, because the
+// transaction that writes also checks the lock.
 package main
 
 import (
@@ -32,12 +32,12 @@ import (
 	"github.com/pawlock/pawl/sqlstore"
 )
 
-// An account is what the lock protects. Both ways to set its balance write the same.
+// An account is the resource that the lock protects. set and setGuarded write the same data.
 type account interface {
-	raise(ctx context.Context) error // has it see the token of ctx
+	raise(ctx context.Context) error // raises the guard's mark to the token of ctx
 	balance(ctx context.Context) (int, error)
-	set(ctx context.Context, balance int) error        // without any check
-	setGuarded(ctx context.Context, balance int) error // unless the token of ctx is stale
+	set(ctx context.Context, balance int) error        // writes without any check
+	setGuarded(ctx context.Context, balance int) error // writes unless the token of ctx is stale
 }
 
 func main() {
@@ -82,7 +82,7 @@ func work(url, locks string, ttl time.Duration, add int, pause, unguarded bool) 
 		acc = &lockedAccount{acc.(*postgresAccount), lease}
 	}
 	held := lease.Context(ctx)
-	if !unguarded { // or a late write could come between the read and ours
+	if !unguarded { // otherwise a stale holder could write between our read and our write
 		if err := acc.raise(held); err != nil {
 			return err
 		}
@@ -97,9 +97,9 @@ func work(url, locks string, ttl time.Duration, add int, pause, unguarded bool) 
 			return err
 		}
 	}
-	// A program that passes on the context of the lease is likely to be told in
-	// time, by a timer that fires when it is continued. Likely is not certain, and
-	// many a client library takes no context. This one keeps its token alone.
+	// A program that passes the lease's context on would probably be stopped in time, by a timer that
+	// fires when the process continues. But that is not certain, and many client libraries take no
+	// context. To show that case, drop the cancellation and keep only the token.
 	late := context.WithoutCancel(held)
 	if unguarded {
 		err = acc.set(late, balance+add)

@@ -4,13 +4,13 @@ import (
 	"context"
 	"database/sql"
 
-	_ "github.com/jackc/pgx/v5/stdlib" // the driver pgx
+	_ "github.com/jackc/pgx/v5/stdlib" // registers the pgx driver
 
 	"github.com/pawlock/pawl/fence"
 	"github.com/pawlock/pawl/fence/fencesql"
 )
 
-// A postgresAccount is the row of the table account.
+// A postgresAccount keeps its balance in the only row of the table "account".
 type postgresAccount struct {
 	db    *sql.DB
 	guard *fencesql.Guard

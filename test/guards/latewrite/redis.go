@@ -10,7 +10,7 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// A redisAccount is the key account.
+// A redisAccount keeps its balance in the Redis key "account".
 type redisAccount struct {
 	rdb   *goredis.Client
 	guard *fenceredis.Guard

@@ -1,4 +1,4 @@
-// Package golist asks the go command for packages.
+// Package golist finds packages and their files with go list.
 package golist
 
 import (
@@ -11,13 +11,14 @@ import (
 	"strings"
 )
 
-// A Package is one that has tests.
+// A Package is a Go package that has tests.
 type Package struct {
-	Dir    string // as one would type it
+	Dir    string // the relative path, such as ./redis
 	Binary string // the name that go test -c gives to its test binary
 }
 
-// WithTests returns the packages that match the patterns and have tests. No pattern matches none.
+// WithTests returns the packages that match the patterns and have tests. Without patterns, it returns
+// none.
 func WithTests(ctx context.Context, patterns []string) (all []Package, err error) {
 	if len(patterns) == 0 {
 		return nil, nil
@@ -48,7 +49,7 @@ func Sources(ctx context.Context, patterns []string) ([]string, error) {
 	return list(ctx, "{{range .GoFiles}}{{$.Dir}}/{{.}}\n{{end}}", patterns)
 }
 
-// list returns the lines that format makes of the packages.
+// list runs go list -f format on the patterns, and returns the lines of its output.
 func list(ctx context.Context, format string, patterns []string) ([]string, error) {
 	cmd := exec.CommandContext(ctx, "go", append([]string{"list", "-f", format}, patterns...)...)
 	cmd.Stderr = os.Stderr

@@ -1,4 +1,4 @@
-// Package overlay shows the compiler other source than the disk has.
+// Package overlay lets the go command compile modified source without changing the original files.
 package overlay
 
 import (
@@ -9,8 +9,9 @@ import (
 	"path/filepath"
 )
 
-// Write copies the texts, which are by path, into dir. It returns the file for the flag -overlay
-// of the go command, and the copy for each path. A copy has the name of its file.
+// Write writes texts, which maps source paths to their new contents, into dir. It returns the file for
+// the go command's -overlay flag, and the path of each copy by its source path. A copy keeps the base
+// name of its original.
 func Write(dir string, texts map[string]string) (list string, copies map[string]string, err error) {
 	copies = make(map[string]string)
 	for path, text := range texts {

@@ -8,15 +8,15 @@ import (
 	"strings"
 )
 
-// A Log is the output of a test binary with -test.v. The exit code decides whether the
-// binary has passed, and the log only says more.
+// A Log is the parsed output of a test binary that ran with -test.v. It only adds detail: the exit
+// code decides whether the binary passed.
 type Log struct {
-	Verdicts map[string]string // of each test and subtest: PASS, FAIL or SKIP; the worst, if it ran twice
+	Verdicts map[string]string // PASS, FAIL or SKIP by test or subtest; the worst if it ran repeatedly
 	lines    []logLine
 }
 
 type logLine struct {
-	test string // that has logged it; "" for all other lines
+	test string // the test that logged the line, or "" if none did
 	text string
 }
 
@@ -26,7 +26,7 @@ var (
 	needsLine   = regexp.MustCompile(`^ +\S+\.go:\d+: (needs .*)`)
 )
 
-// Parse reads out.
+// Parse parses the output of a test binary.
 func Parse(out string) Log {
 	l := Log{Verdicts: make(map[string]string)}
 	rank := func(verdict string) int { return slices.Index([]string{"PASS", "SKIP", "FAIL"}, verdict) }
@@ -102,7 +102,7 @@ func (l Log) Unmet() map[string]string {
 	return unmet
 }
 
-// TopLevel returns the tests with this verdict, and no subtests.
+// TopLevel returns the sorted top-level tests that have this verdict.
 func (l Log) TopLevel(verdict string) (tests []string) {
 	for test, v := range l.Verdicts {
 		if v == verdict && !strings.Contains(test, "/") {
@@ -113,7 +113,7 @@ func (l Log) TopLevel(verdict string) (tests []string) {
 	return tests
 }
 
-// PassedWhole returns the tests that passed, and skipped no subtest.
+// PassedWhole returns the top-level tests that passed without skipping a subtest.
 func (l Log) PassedWhole() []string {
 	tests := l.TopLevel("PASS")
 	for test, v := range l.Verdicts {

@@ -18,29 +18,29 @@ const (
 	P2 = "P2" // a lease that was granted before another was asked for has the smaller token
 	P3 = "P3" // tokens rise in the order of the grants at each node, and with sound clocks in the order of the leases
 	P4 = "P4" // no two leases are valid at the same time
-	P5 = "P5" // the tokens that a resource accepts never fall, and each is one holder's
+	P5 = "P5" // the tokens that a resource accepts never decrease, and each belongs to one holder
 	P6 = "P6" // a lease that was lost is never valid again
 	P7 = "P7" // a request about one hold never touches another, and only a rejoin before its release brings it back
 	P8 = "P8" // a quorum renews no lease after it has granted a higher token
 	L1 = "L1" // each client gets the key soon after the faults have ended
 )
 
-// A Violation is a property that did not hold.
+// A Violation describes how a property was broken.
 type Violation struct{ Property, What string }
 
 // String implements fmt.Stringer.
 func (v Violation) String() string { return v.Property + ": " + v.What }
 
-// A Report is what came of a world.
+// A Report is the result of simulating a world.
 type Report struct {
 	Config     Config
-	Holds      int // leases that clients had
-	Confirmed  int // grants of a quorum that took a second round
+	Holds      int // leases that clients acquired
+	Confirmed  int // quorum grants that needed a second round
 	Rejoins    int // holds that a node has taken back
 	Inherited  int // grants of a claim that a stand-in first requested for another call
 	Messages   int
-	Writes     int // that the resource accepted
-	Refused    int // and that it did not
+	Writes     int // writes that the resource accepted
+	Refused    int // writes that the resource rejected
 	Violations []Violation
 	Trace      []string
 }
@@ -82,10 +82,11 @@ func (w *World) checkSequence(token uint64) {
 	}
 }
 
-// checkOrder looks for P3: at each server, the leases whose token it stands for, in
-// the order in which it granted them.
+// checkOrder checks P3 for each server. It takes the server's grants in order, and compares the tokens
+// of the leases that each grant supports: those whose token the server issued, or raised its counter
+// to.
 func (w *World) checkOrder() {
-	tokens := make(map[string][]uint64) // by claim: those that were handed over have the same
+	tokens := make(map[string][]uint64) // by claim ID, which leases share after a hand-over
 	w.mu.Lock()
 	for _, l := range w.leases {
 		tokens[l.lease.ID()] = append(tokens[l.lease.ID()], l.lease.Token().Number)
@@ -110,8 +111,8 @@ func (w *World) checkOrder() {
 	}
 }
 
-// Failed returns a text that says how a world went wrong, and what led to the first
-// violation, or "" if it went well.
+// Failed describes the violations, and the events that led to the first one. It returns "" if there
+// are none.
 func (r *Report) Failed() string {
 	if len(r.Violations) == 0 {
 		return ""
@@ -131,8 +132,8 @@ func (r *Report) Failed() string {
 	return s.String()
 }
 
-// excerpt returns the trace from where the last two who had the key before the first
-// violation had got it.
+// excerpt returns the part of the trace that ends with the first violation, and begins two grants
+// before it.
 func (r *Report) excerpt() []string {
 	first := slices.IndexFunc(r.Trace, func(l string) bool { return strings.Contains(l, broken) })
 	from := first
@@ -145,13 +146,13 @@ func (r *Report) excerpt() []string {
 }
 
 const (
-	broken  = "!!!" // stands in the trace in place of a name where a property does not hold
+	broken  = "!!!" // replaces the actor's name in a trace line that reports a violation
 	wanting = "wants the key"
 	holding = "HOLDS the key"
 	leaving = "lets go"
 )
 
-// A line is one of the trace.
+// A line is one event in the trace.
 type line struct {
 	at        time.Duration
 	who, what string
@@ -162,14 +163,15 @@ func (l line) compare(o line) int {
 	case l.at != o.at:
 		return cmp.Compare(l.at, o.at)
 	case l.who != o.who && l.who == broken:
-		return 1 // it is what comes of the others
+		return 1 // a violation follows the events that caused it
 	case l.who != o.who && o.who == broken:
 		return -1
 	}
 	return cmp.Or(strings.Compare(l.who, o.who), cmp.Compare(l.rank(), o.rank()), strings.Compare(l.what, o.what))
 }
 
-// rank orders the events of one client at one moment: first it decides, then it asks, then it learns.
+// rank orders the simultaneous events of one client: first its decisions, then its requests, then
+// everything else.
 func (l line) rank() int {
 	switch {
 	case strings.HasPrefix(l.what, wanting), strings.HasPrefix(l.what, leaving):
@@ -180,7 +182,7 @@ func (l line) rank() int {
 	return 2
 }
 
-// String renders l. Milliseconds are enough for people.
+// String formats l, with its time in milliseconds for readability.
 func (l line) String() string {
 	return fmt.Sprintf("%8.1fms  %-3s %s", float64(l.at.Microseconds())/1000, l.who, l.what)
 }
@@ -208,7 +210,7 @@ func (w *World) violateAt(at time.Duration, property, format string, args ...any
 	w.lines = append(w.lines, line{at, broken, v.String()})
 }
 
-// when returns when a violation came about: with the last that it takes.
+// when returns the time of a violation, which is the time of the last hold or write involved in it.
 func (w *World) when(v history.Violation) (at time.Duration) {
 	for _, h := range v.Holds {
 		at = max(at, h.Answered.Sub(w.start))
@@ -219,7 +221,7 @@ func (w *World) when(v history.Violation) (at time.Duration) {
 	return at
 }
 
-// said renders an answer.
+// said formats a server's response for the trace.
 func (w *World) said(a answer) string {
 	switch {
 	case a.err == nil && a.grant.Token != 0:

@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// A clock is that of a process. It may be a little fast or slow, and stands still
-// for a process that does.
+// A clock is the clock of a simulated process. It may run slightly fast or slow, and stands still
+// while the process is paused.
 type clock struct {
 	start time.Time
-	rate  float64 // how much too fast
+	rate  float64 // the drift as a fraction, positive if the clock is fast
 
 	mu          sync.Mutex
-	from, until time.Duration // of the last pause; guarded by mu
-	lag         time.Duration // the time that it has not counted; guarded by mu
-	back        time.Duration // by how much it was set back, for a mutant; guarded by mu
+	from, until time.Duration // the start and end of the last pause; guarded by mu
+	lag         time.Duration // paused time that the clock has not counted; guarded by mu
+	back        time.Duration // how far the WallClock mutant has set it back; guarded by mu
 }
 
 // Now implements pawl.Clock.
@@ -39,8 +39,8 @@ func (c *clock) truth(t time.Time) time.Duration {
 	return time.Duration(float64(t.Sub(c.start))/(1+c.rate)) + c.lag
 }
 
-// stop stops the process for d from now on, unless it is stopped already. A blind
-// clock does not count that time.
+// stop pauses the process for d, starting at now. It returns false if the process is already paused.
+// If blind is set, the clock does not count the pause.
 func (c *clock) stop(now, d time.Duration, blind bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -55,14 +55,14 @@ func (c *clock) stop(now, d time.Duration, blind bool) bool {
 	return true
 }
 
-// setBack sets the clock back, as a monotonic one never is.
+// setBack moves the clock backwards, which never happens to a monotonic clock.
 func (c *clock) setBack(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.back += d
 }
 
-// stopped returns until when the process is, or was, stopped.
+// stopped returns the time at which the current or last pause ends.
 func (c *clock) stopped() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

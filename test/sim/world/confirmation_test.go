@@ -29,19 +29,19 @@ func TestEachMistakeInAConfirmationIsFound(t *testing.T) {
 			var first sync.WaitGroup
 			defer first.Wait()
 			a.Cut(2)
-			first.Go(func() { takeTurn(a) }) // 30 and 10
+			first.Go(func() { takeTurn(a) }) // nodes 0 and 1 grant 30 and 10
 			time.Sleep(granted)
 			a.Delay(1, 20*ms)
 			w.Server(1).Expire()
 			b.Cut(0)
-			takeTurn(b) // 11 and 30
+			takeTurn(b) // nodes 1 and 2 grant 11 and 30
 		}},
 		{"a majority of the nodes that granted confirms", world.Mutant{HalfOfGranters: true}, []uint64{29, 9, 9, 10, 10}, world.P2, func(w *world.World, a, b *world.Client) {
 			a.Cut(3, 4)
 			time.AfterFunc(granted, w.Server(2).Expire)
-			takeTurn(a) // 30, 10 and 10
+			takeTurn(a) // nodes 0 to 2 grant 30, 10 and 10
 			b.Cut(0, 1)
-			takeTurn(b) // 11, 11 and 11
+			takeTurn(b) // nodes 2 to 4 each grant 11
 		}},
 		{"a node that never granted confirms", world.Mutant{NonGranterAcks: true}, []uint64{29, 9, 10, 4, 4}, world.P3, func(w *world.World, a, b *world.Client) {
 			var second sync.WaitGroup
@@ -51,7 +51,7 @@ func TestEachMistakeInAConfirmationIsFound(t *testing.T) {
 			second.Go(func() { takeTurn(b) }) // 5 and 5, and 12 after the turn of a
 			time.Sleep(granted)
 			time.AfterFunc(granted, w.Server(2).Expire)
-			takeTurn(a) // 30, 10 and 11
+			takeTurn(a) // nodes 0 to 2 grant 30, 10 and 11
 		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -9,21 +9,21 @@ import (
 	"github.com/pawlock/pawl/internal/ballot"
 )
 
-// A Mutant is pawl with a mistake, planted where the code meets the world. The
-// zero value has none.
+// A Mutant selects deliberate bugs, which are injected between pawl's code and the simulated world.
+// The zero value has none.
 type Mutant struct {
-	NoWriteBack          bool // the token is not written back: counters stay below it
+	NoWriteBack          bool // the token is not written back, so node counters stay below it
 	UnconditionalConfirm bool // a node confirms although the hold has ended there
 	HalfOfGranters       bool // a majority of the nodes that granted confirms, and not of all nodes
 	NonGranterAcks       bool // a node that never granted confirms
-	RenewRecreates       bool // a renewal writes anew what is gone
-	ValidityFromReply    bool // a lease counts from the answer
-	NoncePerClient       bool // the attempts of a client share a nonce
-	WallClock            bool // leases are counted on a clock that is set back now and then
+	RenewRecreates       bool // a renewal recreates a hold that is gone
+	ValidityFromReply    bool // a lease's TTL counts from the response, not from the request
+	NoncePerClient       bool // all attempts of a client use the same nonce
+	WallClock            bool // leases are timed by a clock that sometimes jumps backwards
 	NothingExpires       bool // servers keep a claim until it is released
 }
 
-// keep is for how long a server keeps a claim that asks for ttl.
+// keep returns how long a server keeps a claim that requests ttl.
 func (m Mutant) keep(ttl time.Duration) time.Duration {
 	if m.NothingExpires {
 		return time.Hour
@@ -78,9 +78,9 @@ func (s *Server) floor(id string) (floor uint64, granted bool) {
 	return 0, false
 }
 
-// lenient is a store whose grants last longer by the time that the answer took,
-// which is what a client makes of them that counts from there. A client that
-// does that sees no round trips either, of which the real one takes off two.
+// lenient implements the ValidityFromReply mutant. It extends each grant's TTL by the request's
+// latency, as if the client counted the TTL from the response. Such a client would not measure round
+// trips either, so lenient also cancels out the two round trips that the real client subtracts.
 type lenient struct{ driver.Backend }
 
 func (b lenient) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {

@@ -9,7 +9,8 @@ import (
 	"github.com/pawlock/pawl/test/sim/world"
 )
 
-// mutants are the mistakes that the worlds have to find, by the name for -mutant.
+// mutants are the deliberate bugs that the simulation must detect, keyed by their name for the -mutant
+// flag.
 var mutants = map[string]world.Mutant{
 	"":                        {},
 	"no write-back":           {NoWriteBack: true},
@@ -20,9 +21,9 @@ var mutants = map[string]world.Mutant{
 	"nothing expires":         {NothingExpires: true},
 }
 
-// A mistake breaks one of the properties in the first thousand worlds. The seed of
-// the one that showed it last is tried first; the others are searched when it
-// doesn't any more, because something has changed.
+// Each mutant must violate a property within the first thousand seeds. The test first tries the seed
+// that exposed the mutant last time, and searches the others only if a code change has made that seed
+// pass.
 func TestEachPlantedMistakeIsFound(t *testing.T) {
 	for _, test := range []struct {
 		mutant     string

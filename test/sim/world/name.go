@@ -8,16 +8,16 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// short returns the ID of a claim as the trace has it, and the dice: without the
-// random part, and with the attempts of a quorum counted from one.
+// short returns a deterministic form of a claim ID, for the trace and for seeding random choices. It
+// omits the random part, and numbers a quorum's attempts from 1.
 func (w *World) short(id string) string {
 	p, ok := driver.ParseID(id)
 	if !ok {
 		return id
 	}
 	claim, attempt, _ := strings.Cut(p.Tail, "~")
-	n, _ := strconv.ParseUint(attempt, 10, 64) // ParseID has seen to it
-	if n == 0 {                                // no quorum's, or who waits for its next attempt
+	n, _ := strconv.ParseUint(attempt, 10, 64) // ParseID has validated it
+	if n == 0 {                                // not a quorum attempt, or a waiter between attempts
 		return p.Label + "." + claim
 	}
 	w.mu.Lock()
@@ -28,7 +28,7 @@ func (w *World) short(id string) string {
 	return p.Label + "." + claim + "~" + strconv.FormatUint(n-w.first[p.Label]+1, 10)
 }
 
-// token renders a token, without the many digits that all have in common.
+// token formats a token without the time offset that all tokens share.
 func (w *World) token(t uint64) string {
 	if base := uint64(w.start.UnixMicro()); t >= base {
 		t -= base

@@ -10,8 +10,8 @@ import (
 	"github.com/pawlock/pawl/test/sim/world"
 )
 
-// A seed tells the same story each time, to the nanosecond, however the goroutines
-// of one moment are scheduled.
+// A seed produces the same trace each time, to the nanosecond, however simultaneous goroutines are
+// scheduled.
 func TestASeedIsRepeatedExactly(t *testing.T) {
 	for _, test := range []struct {
 		weather string
@@ -22,7 +22,7 @@ func TestASeedIsRepeatedExactly(t *testing.T) {
 		{"counters alone", 2, 1500 * ms, 50},
 		{"restarts, one by one", 5, 1500 * ms, 50},
 		{"one server", 6, 1500 * ms, 50},
-		{"restarts", 319, 5 * time.Second, 15}, // two attempts end at once that owe a silent server a release
+		{"restarts", 319, 5 * time.Second, 15}, // two attempts end simultaneously, and both must still release on an unresponsive server
 	} {
 		t.Run(test.weather, func(t *testing.T) {
 			i := slices.IndexFunc(weathers, func(w weather) bool { return w.name == test.weather })
@@ -46,7 +46,7 @@ func TestASeedIsRepeatedExactly(t *testing.T) {
 	}
 }
 
-// difference shows where two traces part.
+// difference shows where two traces diverge.
 func difference(a, b []string) string {
 	i := 0
 	for i < min(len(a), len(b)) && a[i] == b[i] {

@@ -17,13 +17,13 @@ var update = flag.Bool("update", false, "write the transcripts in testdata anew"
 
 const ms = time.Millisecond
 
-// A scenario is a thing that goes wrong with locks, played by two clients, and what
-// becomes of it. The transcript tells it line by line.
+// A scenario is a scripted failure with two clients. Its transcript in testdata lists the expected
+// events.
 type scenario struct {
 	name   string
-	nodes  int // one is a single server
+	nodes  int // 1 means a single server, not a quorum
 	faults world.Faults
-	breaks []string // the properties that no lock of that kind can keep
+	breaks []string // the properties that this kind of lock cannot guarantee here
 	play   func(w *world.World, a, b *world.Client)
 }
 
@@ -35,7 +35,7 @@ var scenarios = []scenario{
 		a.Pause(1500 * ms)
 		second := b.Acquire(2 * world.TTL)
 		second.Write()
-		first.Write() // once it goes on, and does not look
+		first.Write() // after the pause, without checking the lease
 		first.Release()
 		second.Release()
 	}},
@@ -43,7 +43,7 @@ var scenarios = []scenario{
 		first := a.Acquire(world.TTL)
 		time.Sleep(10 * ms)
 		a.Cut(0, 1, 2)
-		second := b.Acquire(2 * world.TTL) // and not before the other was told
+		second := b.Acquire(2 * world.TTL) // granted only after a has learned of its loss
 		second.Write()
 		a.Cut()
 		first.Release()
@@ -52,21 +52,21 @@ var scenarios = []scenario{
 	{"answers are lost", 1, world.Faults{}, nil, func(w *world.World, a, _ *world.Client) {
 		a.Deafen(true)
 		time.AfterFunc(340*ms, func() { a.Deafen(false) })
-		first := a.Acquire(2 * world.TTL) // the grant of the first request
+		first := a.Acquire(2 * world.TTL) // the retry returns the grant of the first request
 		time.Sleep(200 * ms)
 		a.Deafen(true)
 		time.AfterFunc(300*ms, func() { a.Deafen(false) })
-		time.Sleep(400 * ms) // a renewal is tried again
+		time.Sleep(400 * ms) // a renewal is retried
 		a.Deafen(true)
 		time.AfterFunc(100*ms, func() { a.Deafen(false) })
-		first.Release() // and so is the release
+		first.Release() // the release is retried too
 	}},
 	{"a node forgets, without a quarantine", 3, world.Faults{Unguarded: true}, []string{world.P4}, forgetful},
 	{"a node forgets, with a quarantine", 3, world.Faults{}, nil, forgetful},
 	{"a node's clock is set", 3, world.Faults{}, nil, clockSet},
 	{"the clock of a single server is set", 1, world.Faults{}, []string{world.P4}, clockSet},
 	{"a failover loses the lock", 1, world.Faults{}, []string{world.P4}, func(w *world.World, a, b *world.Client) {
-		w.Server(0).Snapshot() // the last that the replica has heard
+		w.Server(0).Snapshot() // the last state that reached the replica
 		first := a.Acquire(world.TTL)
 		first.Write()
 		time.Sleep(10 * ms)
@@ -76,13 +76,13 @@ var scenarios = []scenario{
 		second.Write()
 		time.Sleep(10 * ms)
 		first.Write()
-		time.Sleep(400 * ms) // a renewal finds it out
+		time.Sleep(400 * ms) // a renewal detects the loss
 		first.Release()
 		second.Release()
 	}},
 }
 
-// forgetful has a lock on two of three nodes, one of which restarts empty.
+// forgetful acquires a lock on two of three nodes, and then restarts one of the two without its data.
 func forgetful(w *world.World, a, b *world.Client) {
 	a.Cut(2)
 	first := a.Acquire(world.TTL)
@@ -93,7 +93,7 @@ func forgetful(w *world.World, a, b *world.Client) {
 	if second := b.Acquire(200 * ms); second != nil {
 		second.Write()
 		time.Sleep(10 * ms)
-		first.Write() // it knows nothing of this
+		first.Write() // a does not know that b holds the key
 		second.Release()
 	}
 	first.Write()
@@ -101,8 +101,8 @@ func forgetful(w *world.World, a, b *world.Client) {
 	first.Release()
 }
 
-// clockSet has a lock on as many nodes as it takes, one of which has its clock set
-// ahead.
+// clockSet acquires a lock on a bare majority of the nodes, and then moves the clock of one of those
+// forward.
 func clockSet(w *world.World, a, b *world.Client) {
 	if w.Nodes() > 1 {
 		a.Cut(2)
@@ -114,7 +114,7 @@ func clockSet(w *world.World, a, b *world.Client) {
 	if second := b.Acquire(200 * ms); second != nil {
 		second.Write()
 		time.Sleep(10 * ms)
-		first.Write() // it knows nothing of this
+		first.Write() // a does not know that b holds the key
 		second.Release()
 	}
 	first.Write()
@@ -122,8 +122,7 @@ func clockSet(w *world.World, a, b *world.Client) {
 	first.Release()
 }
 
-// Each scenario goes as its transcript tells, and breaks what it says, and nothing
-// else.
+// Each scenario matches its transcript, and violates exactly the properties that it lists.
 func TestScenariosGoAsTold(t *testing.T) {
 	for _, s := range scenarios {
 		t.Run(s.name, func(t *testing.T) {

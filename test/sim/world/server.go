@@ -10,44 +10,44 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Key is the one that all clients want.
+// Key is the key that all clients compete for.
 const Key = "key"
 
-// A Server has a store of the key, and may forget it.
+// A Server is a simulated server that stores the key, and may lose its data.
 type Server struct {
 	world *World
 	name  string
-	rate  float64 // of its clock, how much too fast
+	rate  float64 // its clock's drift as a fraction, positive if fast
 
 	mu      sync.Mutex
 	store   store         // guarded by mu
-	offset  time.Duration // of its clock from the true time; guarded by mu
-	set     time.Duration // how much of that was set; guarded by mu
+	offset  time.Duration // its clock's offset from the true time; guarded by mu
+	set     time.Duration // the part of offset that Step added; guarded by mu
 	down    bool          // guarded by mu
-	frozen  time.Duration // until when it does nothing; guarded by mu
-	changed chan struct{} // closed and replaced when there may be room; guarded by mu
-	grants  []*grant      // in order; guarded by mu
+	frozen  time.Duration // the time at which a Freeze ends; guarded by mu
+	changed chan struct{} // closed and replaced when the key may be available; guarded by mu
+	grants  []*grant      // oldest first; guarded by mu
 
 	released map[string]bool // the IDs whose release has come; guarded by mu
 }
 
-// A store is what a server keeps of the key. It reads no clock.
+// A store is a server's state for the key. It never reads a clock: callers pass the time.
 type store interface {
 	acquire(c driver.Claim, notAfter, now time.Time) (driver.Grant, error)
 	renew(c driver.Claim, now time.Time) (driver.Grant, error)
 	release(c driver.Claim, now time.Time) error
 	holders(now time.Time) []driver.Holder
 	ready(c driver.Claim, now time.Time) bool
-	keep()    // a snapshot, for restart
-	forget()  // the snapshot
-	restart() // from the snapshot, empty without one
+	keep()    // takes a snapshot for restart
+	forget()  // discards the snapshot
+	restart() // restores the snapshot, or starts empty if there is none
 }
 
-// A grant is one that a server has given: what it stands for.
+// A grant records a hold that a server has granted, for checkOrder.
 type grant struct {
 	id    string
 	value uint64
-	floor uint64 // to which the counter was raised while it was held
+	floor uint64 // the highest value that the counter was raised to during the hold
 	at    time.Duration
 }
 
@@ -67,24 +67,24 @@ func newServer(w *World, number int) *Server {
 	return s
 }
 
-// time returns what the server's clock shows.
+// time returns the time on the server's clock.
 func (s *Server) time() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.clock()
 }
 
-// clock is time with mu held.
+// clock is like time, but the caller holds mu.
 func (s *Server) clock() time.Time {
 	now := s.world.now()
 	t := now + s.offset + time.Duration(float64(now)*s.rate)
 	if s.world.cfg.Faults.NoWall {
-		return time.Unix(100, 0).Add(t) // so far behind that no client's candidate is believed
+		return time.Unix(100, 0).Add(t) // so far in the past that nodes reject every client's token candidate
 	}
 	return s.world.at(t)
 }
 
-// An answer is what a server says.
+// An answer is a server's response.
 type answer struct {
 	grant driver.Grant
 	state driver.State
@@ -92,8 +92,8 @@ type answer struct {
 	now   time.Time // the server's clock
 }
 
-// carryOut does what a request asks for, and sees to it that nothing is touched
-// that the request is not about. mu is held.
+// carryOut executes a request, and checks P7: the request must not affect another claim's hold, or
+// recreate one that has ended. The caller holds mu.
 func (s *Server) carryOut(op, id string, do func(store, time.Time) answer) answer {
 	w, now := s.world, s.clock()
 	before := s.store.holders(now)
@@ -122,7 +122,7 @@ func (s *Server) carryOut(op, id string, do func(store, time.Time) answer) answe
 	if op == release {
 		s.released[id] = true
 	}
-	if op == release || len(after) > 0 && !after[0].Exclusive() { // a share leaves room for more
+	if op == release || len(after) > 0 && !after[0].Exclusive() { // after a shared grant, other waiters may fit too
 		s.wake()
 	}
 	return a
@@ -132,8 +132,7 @@ func has(holders []driver.Holder, h driver.Holder) bool {
 	return slices.ContainsFunc(holders, func(o driver.Holder) bool { return o.ID == h.ID && o.Grant.Token == h.Grant.Token })
 }
 
-// raised notes that the counter was raised to floor for the hold of id. mu is
-// held.
+// raised records that the counter was raised to floor for the hold of id. The caller holds mu.
 func (s *Server) raised(id string, floor uint64) {
 	for i := len(s.grants) - 1; i >= 0; i-- {
 		if g := s.grants[i]; g.id == id {
@@ -143,13 +142,13 @@ func (s *Server) raised(id string, floor uint64) {
 	}
 }
 
-// wake tells those who wait to look again. mu is held.
+// wake makes all waiters check the key again. The caller holds mu.
 func (s *Server) wake() {
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
 
-// Step sets the clock ahead by d.
+// Step moves the server's clock forward by d.
 func (s *Server) Step(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -159,7 +158,7 @@ func (s *Server) Step(d time.Duration) {
 	s.wake()
 }
 
-// correct sets a clock right that was set.
+// correct undoes all calls of Step.
 func (s *Server) correct() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -181,7 +180,7 @@ func (s *Server) Expire() {
 	s.wake()
 }
 
-// Freeze stops the server for d: what comes meanwhile is carried out later.
+// Freeze stops the server for d. Requests that arrive in that time are executed afterwards.
 func (s *Server) Freeze(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -189,16 +188,15 @@ func (s *Server) Freeze(d time.Duration) {
 	s.frozen = s.world.now() + d
 }
 
-// Snapshot keeps what the server knows, for a Restart.
+// Snapshot saves the server's state for Restart.
 func (s *Server) Snapshot() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.store.keep()
 }
 
-// Restart kills the server, which is up again after d. It has its last snapshot, or
-// nothing if empty is set. A replica that takes over without the last writes of its
-// master is in the same state.
+// Restart kills the server, and starts it again after d with its last snapshot, or with no data if
+// empty is set. This also models a failover to a replica that lacks the master's last writes.
 func (s *Server) Restart(d time.Duration, empty bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

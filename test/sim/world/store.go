@@ -11,18 +11,19 @@ import (
 	"github.com/pawlock/pawl/test/sim"
 )
 
-// A node is a server of a quorum: the model that real servers are compared with.
+// A node is the store of one server in a quorum. It wraps the model that package sim tests against
+// real servers.
 type node struct {
 	*sim.Model
-	silent bool                 // about its clock
-	since  map[string]time.Time // when each was granted
+	silent bool                 // its responses omit the server's time
+	since  map[string]time.Time // the time of each grant, by claim ID
 }
 
 func newNode(w *World, number int, luck luck) store {
 	n := &node{Model: sim.NewModel(!w.cfg.Faults.Unguarded), silent: w.cfg.Faults.NoWall, since: make(map[string]time.Time)}
 	m := w.cfg.Mutant
 	n.Plant(sim.Mutant{RenewRecreates: m.RenewRecreates, NoncePerClient: m.NoncePerClient})
-	if w.cfg.Faults.NoWall { // counters that differ
+	if w.cfg.Faults.NoWall { // start the nodes with different counters
 		ahead := luck.Uint64N(50)
 		if w.cfg.Counters != nil {
 			ahead = w.cfg.Counters[number]
@@ -56,7 +57,7 @@ func (n *node) release(c driver.Claim, now time.Time) error {
 	return err
 }
 
-// reply says what the model does in the words of the contract.
+// reply converts the model's reply to the results of a driver.Backend call.
 func (n *node) reply(c driver.Claim, r sim.Reply, now time.Time) (driver.Grant, error) {
 	if n.silent {
 		now = time.Time{}
@@ -95,9 +96,8 @@ func (n *node) keep()    { n.Snapshot() }
 func (n *node) forget()  { n.Forget() }
 func (n *node) restart() { n.Restart() }
 
-// A single is a server that keeps the key by itself, as Redis does: the one rule,
-// on a clock that may be set. After a failover its snapshot is what the replica
-// had.
+// A single is the store of a standalone server, such as one Redis. It applies the rules of driver.Line
+// on a clock that may jump. In a failover, its snapshot represents the replica's state.
 type single struct {
 	driver.Line
 	epoch     time.Time
@@ -133,7 +133,7 @@ func (s *single) release(c driver.Claim, now time.Time) error { return s.Release
 
 func (s *single) holders(now time.Time) []driver.Holder {
 	all := s.Inspect(driver.Unlimited, s.instant(now))
-	return all.Holders[:len(all.Holders)-all.Waiting] // those who hold come first
+	return all.Holders[:len(all.Holders)-all.Waiting] // holders come before waiters
 }
 
 func (s *single) ready(c driver.Claim, now time.Time) bool { return s.Ready(c, s.instant(now)) }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// trouble sets the faults loose.
+// trouble starts injecting the configured faults.
 func (w *World) trouble() {
 	f := w.cfg.Faults
 	w.often(f.Pauses, "pause", 1500*time.Millisecond, func(l luck) {
@@ -19,7 +19,7 @@ func (w *World) trouble() {
 	w.often(f.Partitions, "cut", 800*time.Millisecond, func(l luck) {
 		var cut []int
 		switch l.IntN(4) {
-		case 0: // all is well again
+		case 0: // reconnect to all servers
 		case 1:
 			cut = l.Perm(len(w.servers))
 		default:
@@ -42,7 +42,7 @@ func (w *World) trouble() {
 	})
 }
 
-// victim returns a client to be troubled, often the one that had the key last.
+// victim picks a client for the next fault, with a bias towards the key's latest holder.
 func (w *World) victim(l luck) *Client {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -54,7 +54,8 @@ func (w *World) victim(l luck) *Client {
 
 func (w *World) server(l luck) *Server { return w.servers[l.IntN(len(w.servers))] }
 
-// often lets f happen again and again, about so far apart.
+// often calls f repeatedly until the workload ends, at random intervals whose mean is every. It does
+// nothing unless yes is set.
 func (w *World) often(yes bool, name string, every time.Duration, f func(luck)) {
 	if !yes {
 		return
@@ -71,7 +72,7 @@ func (w *World) often(yes bool, name string, every time.Duration, f func(luck)) 
 	}()
 }
 
-// faults returns what may go wrong with a message now.
+// faults returns the faults that currently apply to messages.
 func (w *World) faults() Faults {
 	if w.calm.Load() {
 		return Faults{}
@@ -79,12 +80,12 @@ func (w *World) faults() Faults {
 	return w.cfg.Faults
 }
 
-// recovery is how long it may take until everybody can have the key again: restarted
-// servers are quarantined, and those whose clocks were set have no vote.
+// recovery is how long clients may need to acquire the key after the faults have stopped. For part of
+// that time, restarted servers are quarantined, and servers whose clocks jumped have no vote.
 const recovery = 15 * TTL
 
-// aftermath ends the faults, and checks that each client gets the key soon. A client that
-// is still stuck then would be stuck for ever.
+// aftermath stops the faults, and checks that each client acquires the key within the recovery time. A
+// client that is still stuck by then would be stuck forever.
 func (w *World) aftermath() {
 	w.calm.Store(true)
 	for _, s := range w.servers {
@@ -96,7 +97,7 @@ func (w *World) aftermath() {
 		all.Go(func() {
 			time.Sleep(time.Duration(i) * time.Millisecond)
 			for began := w.now(); w.now()-began < recovery; {
-				if h := c.Acquire(recovery); h != nil { // which fails if no server answers for a TTL
+				if h := c.Acquire(recovery); h != nil { // fails early if no server responds for a TTL
 					h.Release()
 					return
 				}

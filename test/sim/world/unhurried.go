@@ -7,9 +7,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// unhurried is a store that returns a moment after the context of a call has ended, and
-// not at the same instant. By then the core goes on without it. At the same instant
-// chance would decide which of the two the core hears of first.
+// unhurried wraps a backend so that a call returns slightly after its context is done, when the core
+// has already stopped waiting for it. If both happened at the same instant, the scheduler would decide
+// which one the core sees first, and the run would not be reproducible.
 type unhurried struct {
 	driver.Backend
 	client *Client
@@ -23,7 +23,7 @@ func (b unhurried) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, e
 	return b.Backend.Acquire(tardy{late, deadline}, c)
 }
 
-// tardy is a context whose end comes a moment after its deadline.
+// tardy is a context that is cancelled slightly later than the deadline that it reports.
 type tardy struct {
 	context.Context
 	deadline time.Time

@@ -11,23 +11,23 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A wire joins a client to a server: a backend whose requests and answers may be
-// lost, late, and there twice. A call returns when its answer has come or its time
-// is over, and no earlier because a context is cancelled.
+// A wire is the simulated connection from a client to a server. It is a backend whose requests and
+// responses may be lost, delayed or duplicated. A request returns when its response arrives or its
+// deadline passes. Cancelling its context does not make it return earlier.
 type wire struct {
 	client *Client
 	server *Server
 	name   string
-	cut    atomic.Bool  // nothing gets through
-	deaf   atomic.Bool  // no answer does
+	cut    atomic.Bool  // drops all messages
+	deaf   atomic.Bool  // drops all responses
 	detour atomic.Int64 // how much longer a request takes, as a duration
 
 	mu    sync.Mutex
-	ahead time.Duration // of the server's clock, as the last answer told; guarded by mu
+	ahead time.Duration // the offset of the server's clock, from the last response; guarded by mu
 	heard bool          // guarded by mu
 }
 
-// The names of operations, as the trace has them.
+// The names of the operations in the trace.
 const (
 	acquisition = "acquire"
 	renewal     = "renew"
@@ -98,8 +98,8 @@ func (x *wire) Inspect(ctx context.Context, key string, _ int) (driver.State, er
 	return a.state, a.err
 }
 
-// Wait implements driver.Backend. The news that there is room takes its time as
-// any message does, and may be lost.
+// Wait implements driver.Backend. The notification that the key is available may be delayed or lost,
+// like any other message.
 func (x *wire) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) error {
 	s := x.server
 	for {
@@ -131,12 +131,12 @@ func (x *wire) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) er
 	}
 }
 
-// Revoke implements driver.Backend. Nobody is forced out in these worlds.
+// Revoke implements driver.Backend. The simulation never forces a release.
 func (x *wire) Revoke(context.Context, string, string, driver.Notice) error {
 	return driver.ErrUnsupported
 }
 
-// List implements driver.Backend. Nobody asks for it either.
+// List implements driver.Backend. The simulation never lists locks.
 func (x *wire) List(context.Context, string) iter.Seq2[driver.Holder, error] {
 	return func(yield func(driver.Holder, error) bool) { yield(driver.Holder{}, driver.ErrUnsupported) }
 }
@@ -150,7 +150,7 @@ func (x *wire) Traits() driver.Traits {
 // Close implements driver.Backend.
 func (x *wire) Close() error { return nil }
 
-// deadline returns that of ctx on the server's clock, as far as it is known.
+// deadline converts the deadline of ctx to the server's clock, using the last known offset.
 func (x *wire) deadline(ctx context.Context) time.Time {
 	d, ok := ctx.Deadline()
 	if !ok {
@@ -158,24 +158,24 @@ func (x *wire) deadline(ctx context.Context) time.Time {
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if !x.heard { // a real client asks for the time first
+	if !x.heard { // a real client would first request the server's time
 		x.ahead, x.heard = time.Until(x.server.time()), true
 	}
 	return d.Add(x.ahead)
 }
 
-// A message is a request on its way, or its answer.
+// A message is a request in flight, or its response.
 type message struct {
 	wire        *wire
 	op, id      string
 	do          func(store, time.Time) answer
-	there, back time.Duration // how long it takes
-	lost, mute  bool          // it does not arrive, or its answer doesn't
-	move        time.Duration // for how long the client is stopped when the answer comes, and then cut off
+	there, back time.Duration // the latency of the request and of the response
+	lost, mute  bool          // whether the request or the response is dropped
+	move        time.Duration // if set, Client.move pauses the client for this long when the response arrives
 	answers     chan answer
 }
 
-// exchange sends a request and waits for the answer.
+// exchange sends a request and waits for the response.
 func (x *wire) exchange(ctx context.Context, op, id string, do func(store, time.Time) answer) answer {
 	w := x.client.world
 	name := w.short(id)
@@ -221,7 +221,7 @@ func (x *wire) exchange(ctx context.Context, op, id string, do func(store, time.
 	return a
 }
 
-// arrive lets the server carry out the request, and sends the answer.
+// arrive executes the request on the server, and sends the response.
 func (m message) arrive() {
 	s, w := m.wire.server, m.wire.client.world
 	s.mu.Lock()
@@ -245,13 +245,13 @@ func (m message) arrive() {
 			}
 			select {
 			case m.answers <- a:
-			default: // it was there before
+			default: // the response to a duplicate has already arrived
 			}
 		})
 	}
 }
 
-// delay returns how long a message takes.
+// delay returns the latency of one message.
 func (c *Client) delay(l luck) time.Duration {
 	f := c.world.faults()
 	switch {
@@ -265,7 +265,7 @@ func (c *Client) delay(l luck) time.Duration {
 	return 100*time.Microsecond + l.upTo(5*time.Millisecond)
 }
 
-// disguise makes all attempts of a client look alike, for a mutant.
+// disguise gives all attempts of a client the same ID, for the NoncePerClient mutant.
 func (x *wire) disguise(c driver.Claim) driver.Claim {
 	if x.client.world.cfg.Mutant.NoncePerClient {
 		c.ID = x.client.name

@@ -30,48 +30,48 @@ import (
 	"github.com/pawlock/pawl/test/sim"
 )
 
-// A Config is one world.
+// A Config describes one simulated world.
 type Config struct {
 	Seed     uint64
-	Nodes    int           // servers; one of them is a store by itself, more are a quorum. Default 3 or 5, by the seed
-	Clients  int           // processes that want the key. Default 3
-	Workers  int           // goroutines in each of them that do. Default 1
-	For      time.Duration // how long they go on. Default 5s
-	Readers  bool          // most of them want to share the key
+	Nodes    int           // the number of servers: 1 is a standalone store, more are a quorum. Default 3 or 5, by the seed
+	Clients  int           // processes that compete for the key. Default 3
+	Workers  int           // competing goroutines in each client. Default 1
+	For      time.Duration // the duration of the workload. Default 5s
+	Readers  bool          // most acquires are for a read lock
 	Overload bool          // waits and holds are short, so with many Workers most calls time out
 	Varied   bool          // clients have different options
-	Steady   time.Duration // how long every message takes, but for a moment. Default: by the dice
+	Steady   time.Duration // a fixed latency for every message, plus a tiny jitter. Default: random
 	Counters []uint64      // by how much the counter of each node begins ahead, with NoWall. Default: by the dice
 	Faults   Faults
 	Mutant   Mutant
-	Trace    bool // keep what happens, for Report.Trace
+	Trace    bool // record the events in Report.Trace
 }
 
-// Faults are what may go wrong in a world.
+// Faults selects the faults that a world injects.
 type Faults struct {
-	Loss, Twice float64       // shares of the requests, and of the answers
-	Slow        float64       // share of the messages that take up to MaxDelay
+	Loss, Twice float64       // the fraction of messages that are lost, and of requests that are duplicated
+	Slow        float64       // the fraction of messages that take up to MaxDelay
 	MaxDelay    time.Duration // default 2.7s
 	Far         bool          // the first client is far away: its messages take up to a quarter of the TTL
-	Pauses      bool          // processes are stopped, and go on where they were
-	Moves       bool          // processes are stopped in the middle of a request, and can't reach anybody right after
+	Pauses      bool          // client processes are paused and resumed
+	Moves       bool          // clients are paused during a request, and cut off when they resume
 	Partitions  bool          // clients are cut off from some of the servers, or from all
-	Freezes     bool          // servers stop, and carry out later what has come meanwhile
-	Rates       bool          // no two clocks run equally fast
+	Freezes     bool          // servers freeze, and execute the queued requests afterwards
+	Rates       bool          // each clock drifts at its own rate
 	Skew        time.Duration // how far the clock of a node may be off. Default 20ms
-	Restarts    bool          // servers come back empty, or from an old snapshot
-	Together    bool          // several of them at once
+	Restarts    bool          // servers restart without data, or from an old snapshot
+	Together    bool          // several servers may restart simultaneously
 	Unguarded   bool          // servers grant right after a restart, without a quarantine
-	Steps       bool          // servers' clocks are set
+	Steps       bool          // server clocks jump
 	Blind       bool          // clients' clocks don't count the time of a pause
-	NoWall      bool          // no clock helps with the tokens: counters alone
+	NoWall      bool          // tokens come from counters alone, not from wall clocks
 }
 
-// TTL is that of every lease.
+// TTL is the default and maximum TTL of the simulated leases.
 const TTL = sim.MaxTTL
 
-// A World is the servers, the clients, the network between them and the resource
-// that the key protects.
+// A World consists of the servers, the clients, the network between them, and the resource that the
+// key protects.
 type World struct {
 	cfg      Config
 	start    time.Time
@@ -82,12 +82,12 @@ type World struct {
 
 	mu     sync.Mutex
 	report Report            // guarded by mu
-	lines  []line            // of the trace; guarded by mu
+	lines  []line            // the trace; guarded by mu
 	leases []*Lease          // guarded by mu
-	first  map[string]uint64 // number of the first attempt, by client; guarded by mu
+	first  map[string]uint64 // the number of each client's first attempt; guarded by mu
 	last   atomic.Uint64     // the token of the last exclusive lease
 	sent   atomic.Int64      // messages
-	calm   atomic.Bool       // the faults are over
+	calm   atomic.Bool       // fault injection has stopped
 
 	callers sync.Map // by claim ID, the call for which the claim was first requested
 
@@ -95,8 +95,7 @@ type World struct {
 	rejoins atomic.Int64 // that have made a hold
 }
 
-// New returns a world in which nothing happens yet. It has to be made, and to
-// live, in a bubble of testing/synctest, and to be closed before that ends.
+// New returns an idle world. It must be created, used and closed inside one testing/synctest bubble.
 func New(cfg Config) *World {
 	r := rand.New(rand.NewPCG(cfg.Seed, 0x5eed))
 	if nodes := 3 + 2*r.IntN(2); cfg.Nodes == 0 {
@@ -125,8 +124,8 @@ func New(cfg Config) *World {
 	return w
 }
 
-// Run lets the clients of a world work under its faults, and reports what came of
-// it. It has to be called in a bubble of testing/synctest.
+// Run simulates the clients' workload under the faults of cfg, and returns the result. It must be
+// called in a testing/synctest bubble.
 func Run(cfg Config) *Report {
 	w := New(cfg)
 	var work sync.WaitGroup
@@ -141,35 +140,34 @@ func Run(cfg Config) *Report {
 	return w.Close()
 }
 
-// Close ends all clients, waits until the last message has come or gone, and
-// reports what came of the world.
+// Close closes all clients, waits until no message is in flight, and returns the result of the checks.
 func (w *World) Close() *Report {
 	var all sync.WaitGroup
 	for _, c := range w.clients {
 		all.Go(c.close)
 	}
 	all.Wait()
-	time.Sleep(w.cfg.Faults.MaxDelay*3 + 10*TTL) // also for what follows from it
+	time.Sleep(w.cfg.Faults.MaxDelay*3 + 10*TTL) // long enough for delayed messages and their consequences
 	return w.check()
 }
 
-// Client returns the client of this number, from 0.
+// Client returns the client with this zero-based index.
 func (w *World) Client(number int) *Client { return w.clients[number] }
 
 // Nodes returns how many servers there are.
 func (w *World) Nodes() int { return len(w.servers) }
 
-// Server returns the server of this number, from 0.
+// Server returns the server with this zero-based index.
 func (w *World) Server(number int) *Server { return w.servers[number] }
 
-// now returns the true time.
+// now returns the true time since the start, without any clock's drift or offset.
 func (w *World) now() time.Duration { return time.Since(w.start) }
 
-// at returns the true time as the history has it.
+// at converts a time since the start to the time.Time that the history uses.
 func (w *World) at(t time.Duration) time.Time { return w.start.Add(t) }
 
-// luck returns dice for the named things and this moment. The order in which they are
-// thrown makes no difference, as it would with shared dice.
+// luck returns a random generator that is seeded by the world's seed, the current time and names.
+// Unlike with a shared generator, the results don't depend on the order in which goroutines run.
 func (w *World) luck(names ...string) luck {
 	const prime = 1099511628211 // FNV-1a
 	h := uint64(14695981039346656037) ^ uint64(w.now())
@@ -182,22 +180,21 @@ func (w *World) luck(names ...string) luck {
 	return luck{rand.New(rand.NewPCG(w.cfg.Seed, h))}
 }
 
-// luck is dice with the throws that a world needs.
+// luck is a random generator with helpers for the simulation.
 type luck struct{ *rand.Rand }
 
-// upTo returns a time from 0 to d.
+// upTo returns a random duration from 0 to d.
 func (l luck) upTo(d time.Duration) time.Duration { return time.Duration(l.Int64N(int64(d) + 1)) }
 
-// about returns a time from -d to d.
+// about returns a random duration from -d to d.
 func (l luck) about(d time.Duration) time.Duration { return l.upTo(2*d) - d }
 
 func (l luck) chance(p float64) bool { return p > 0 && l.Float64() < p }
 
-// apart returns a moment, by which those are kept apart who would do something at
-// the same time.
+// apart returns a tiny random delay, which separates events that would otherwise be simultaneous.
 func (l luck) apart() time.Duration { return 1 + l.upTo(50*time.Microsecond) }
 
-// sound reports whether leases never overlap in this world.
+// sound reports whether leases are guaranteed not to overlap under these faults.
 func (c Config) sound() bool {
 	f := c.Faults
 	return !f.Steps && !f.Blind && !(f.Restarts && (f.Unguarded || c.Nodes == 1))

@@ -26,7 +26,8 @@ type weather struct {
 	cfg  world.Config
 }
 
-// weathers are the kinds of trouble that worlds have: that of a seed is its rest.
+// weathers are the combinations of faults to simulate. A seed uses the one at index seed %
+// len(weathers).
 var weathers = []weather{
 	{"calm", world.Config{}},
 	{"rough", world.Config{Varied: true, Faults: rough(world.Faults{})}},
@@ -56,7 +57,7 @@ func run(t *testing.T, seed int, m world.Mutant, trace bool) (r *world.Report) {
 	return r
 }
 
-// The client and the quorum, as they are, keep what they promise in every world.
+// The real client and quorum, without a mutant, keep their guarantees in every world.
 func TestEveryPropertyHoldsInEveryWorld(t *testing.T) {
 	if *seed >= 0 {
 		r := run(t, *seed, mutants[*mutant], true)
@@ -96,8 +97,8 @@ func TestEveryPropertyHoldsInEveryWorld(t *testing.T) {
 	}
 }
 
-// each calls f with the numbers from 0 to n-1, on all processors, until it returns
-// false.
+// each calls f with the numbers from 0 to n-1, on all processors. A goroutine stops when its call
+// returns false.
 func each(t *testing.T, n int, f func(*testing.T, int) bool) {
 	var next atomic.Int64
 	t.Run("worlds", func(t *testing.T) {
@@ -111,7 +112,7 @@ func each(t *testing.T, n int, f func(*testing.T, int) bool) {
 	})
 }
 
-// again is the command that runs the world of a seed again.
+// again returns the command that reruns the world of a seed.
 func again(seed int, mutant string) string {
 	command := fmt.Sprintf("go test ./test/sim/world -v -run '^TestEveryPropertyHoldsInEveryWorld$' -seed=%d", seed)
 	if mutant != "" {

@@ -1,5 +1,5 @@
-// Package pause lets one goroutine stand still while the others go on. The command stall puts a
-// call of [At] before each statement of pawl's code, in an overlay.
+// Package pause pauses one goroutine while the others continue. The stall command inserts a call of
+// [At] before each statement of pawl's code, in an overlay.
 package pause
 
 import (
@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// The command stall sets these variables for the test process. Without them nothing pauses.
+// The stall command sets these environment variables for the test process. Without them, nothing
+// pauses.
 const (
 	SeedVariable = "PAWL_TEST_PAUSE_SEED"
 	LogVariable  = "PAWL_TEST_PAUSE_LOG" // a file that gets a line for each pause
@@ -23,11 +24,11 @@ const Longest = 3 * time.Second
 
 const (
 	shortest = 100 * time.Millisecond
-	interval = 20 * time.Millisecond // then another statement is chosen
+	interval = 20 * time.Millisecond // how often a new statement is chosen
 )
 
-// A chooser picks among the statements that have run. It gives all the same chance, because
-// otherwise nearly every pause would be in some loop.
+// A chooser picks the statement at which to pause, from those that have run. Each has the same chance,
+// however often it runs. Otherwise nearly every pause would be in a loop.
 type chooser struct {
 	began time.Time
 	log   string
@@ -35,12 +36,12 @@ type chooser struct {
 	mu     sync.Mutex
 	rand   *rand.Rand      // guarded by mu
 	seen   map[string]bool // guarded by mu
-	places []string        // those that were seen; guarded by mu
-	chosen string          // the next goroutine there pauses; guarded by mu
-	until  time.Time       // when the choice ends; guarded by mu
+	places []string        // the statements that have run; guarded by mu
+	chosen string          // the next goroutine that reaches it pauses; guarded by mu
+	until  time.Time       // when to choose again; guarded by mu
 }
 
-// The calls in the overlay have nothing in common but this package.
+// process is global, because the inserted calls have no other state to share.
 var process = newChooser()
 
 func newChooser() *chooser {
@@ -54,7 +55,7 @@ func newChooser() *chooser {
 // At pauses the goroutine if place is the chosen statement.
 func At(place string) {
 	now := time.Now()
-	if process == nil || now.Year() < process.began.Year() { // a virtual clock begins in 2000
+	if process == nil || now.Year() < process.began.Year() { // don't pause under synctest, whose clock starts in 2000
 		return
 	}
 	if d := process.draw(place, now); d > 0 {
@@ -63,7 +64,7 @@ func At(place string) {
 	}
 }
 
-// draw returns how long a goroutine pauses that has come to place.
+// draw returns how long a goroutine that has reached place pauses, which is usually 0.
 func (c *chooser) draw(place string, now time.Time) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -78,13 +79,13 @@ func (c *chooser) draw(place string, now time.Time) time.Duration {
 	}
 	c.chosen = ""
 	u := c.rand.Float64()
-	return time.Duration(float64(shortest) * math.Pow(float64(Longest/shortest), u*u)) // most are short
+	return time.Duration(float64(shortest) * math.Pow(float64(Longest/shortest), u*u)) // most pauses are short
 }
 
 func (c *chooser) note(place string, now time.Time, d time.Duration) {
 	f, err := os.OpenFile(c.log, os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
-		return // a test may have used up the descriptors, or changed its user
+		return // a test may have used up the file descriptors, or changed its user
 	}
 	defer f.Close()
 	fmt.Fprintf(f, "paused before %s for %.1fs at %s, %.1fs into the run\n", place, d.Seconds(), now.Format("15:04:05.000"), now.Sub(c.began).Seconds())
