@@ -15,7 +15,7 @@ import (
 )
 
 func TestWhatAWaitInVainPrints(t *testing.T) {
-	proc.CatchPipe() // the runtime must begin to handle signals outside of the bubble
+	proc.CatchPipe() // signal handling must start outside the synctest bubble
 	const gaveUp = `gave up on "c" after 2s: still held by ann for 2s; was 1st in the queue. exit 75`
 	for _, test := range []struct {
 		wait  time.Duration
@@ -26,7 +26,7 @@ func TestWhatAWaitInVainPrints(t *testing.T) {
 		{2 * time.Second, false, exitBusy, `pawl: waiting for "c", .* you are 1st of 1 waiting\n +meanwhile you hold "a"\n.*\n` + gaveUp},
 		{2 * time.Second, true, exitBusy, gaveUp},
 		{200 * time.Millisecond, false, 9, `gave up on "c" after 200ms: .* exit 9`},
-		{2 * time.Second, false, exitOK, ""}, // cron gets nothing to mail
+		{2 * time.Second, false, exitOK, ""}, // no output, so cron sends no mail
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &store{Backend: memory.New(nil), target: new(storeurl.URL)}

@@ -10,8 +10,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// completions are what is typed, up to the Tab, and the words that the program
-// is given then.
+// completions pairs a typed line, which ends with a Tab, with the arguments that pawl gets after
+// completion.
 var completions = []struct{ typed, want string }{
 	{"pawl sho\t", "<show>"},
 	{"pawl show dep\t", "<show><deploy/a>"},
@@ -32,8 +32,8 @@ var completions = []struct{ typed, want string }{
 	{"pawl run deploy/a ./only-f\t", "<run><deploy/a><./only-file>"},
 }
 
-// completionShell starts a shell at a terminal in a folder with a file, a program
-// and locks to complete. There pawl prints what it is given.
+// completionShell starts a shell at a terminal, with a file, a program and some locks to complete. In
+// that shell, pawl prints its arguments.
 func completionShell(t *testing.T, setup, name string, args ...string) *terminal {
 	t.Helper()
 	testserver.Require(t, name, name)
@@ -57,7 +57,8 @@ func completionShell(t *testing.T, setup, name string, args ...string) *terminal
 	return c
 }
 
-// completes lets c complete each of completions. A shell reads the next key when it has done so.
+// completes checks each of completions in the shell c. It can type ahead, because a shell reads the
+// next key only after it has finished a completion.
 func completes(t *testing.T, c *terminal) {
 	t.Helper()
 	result := func(typed string) string {

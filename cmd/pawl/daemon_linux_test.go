@@ -19,7 +19,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// often makes pawl renew every 4 s, which leaves room for a stall.
+// often are flags that make pawl renew every 4 s, which leaves enough time for a stall.
 var often = []string{"--ttl", "12", "--kill-after", "0.5"}
 
 // drains is a command that notes a TERM in the directory $1, and ends when that has the file done.
@@ -130,7 +130,8 @@ func TestRequestToReleaseReachesTheCommand(t *testing.T) {
 	}
 }
 
-// A manager stands for systemd. It keeps each line that it is sent, after the ID of the sender.
+// A manager simulates systemd's notification socket. It records each line that it receives, prefixed
+// by the sender's PID.
 type manager struct {
 	socket string
 	heard  testserver.Output
@@ -175,7 +176,7 @@ func (m *manager) start(t *testing.T, url string, args ...string) *pawlRun {
 	return startCommand(t, url, exec.Command("sh", append([]string{"-c", script, m.socket}, args...)...))
 }
 
-// count returns how often the main process has sent a line that begins so.
+// count returns how many lines from the main process begin with line.
 func (m *manager) count(main *pawlRun, line string) int {
 	return strings.Count("\n"+m.heard.String(), fmt.Sprintf("\n%d %s", main.cmd.Process.Pid, line))
 }
@@ -270,7 +271,7 @@ func TestPasswordCommandHasNoLimitAtATerminal(t *testing.T) {
 	c := startTerminal(t, "sh", "-c", `echo input | impatient-pawl show -q "$2" --url "$0" --password-command "$1"; echo "exit $?."`, url, prompt, testserver.Unique())
 	c.see("password:")
 	c.enter("\n")
-	c.see("exit 1.") // the lock is free
+	c.see("exit 1.") // exit code 1 means that the lock is free
 
 	run := startCommand(t, url, exec.Command("impatient-pawl", "ls", "--password-command", "exec sleep 600"))
 	const want = "--password-command did not finish within 1ms, which is the limit without a terminal"

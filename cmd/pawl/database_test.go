@@ -28,7 +28,7 @@ func TestCommandsOnDatabases(t *testing.T) {
 			createTables(t, sqlstore.MySQL, "mysql", "root@tcp("+addr+")/"+full)
 			return sqlstore.MySQL, "mysql://root@" + addr + "/" + full, "mysql://root@" + addr + "/mysql"
 		},
-		// The program creates the tables in a new file, but not in a database of others.
+		// The CLI creates its tables in a new file, but not in another application's database.
 		"SQLite": func(t *testing.T) (sqlstore.Dialect, string, string) {
 			dir := t.TempDir()
 			others := filepath.Join(dir, "others.db")
@@ -48,7 +48,7 @@ func TestCommandsOnDatabases(t *testing.T) {
 					env.Setenv("DIALECT", string(dialect))
 					env.Setenv("FULL", full)
 					env.Setenv("EMPTY", empty)
-					if dialect == sqlstore.SQLite { // which creates a file that is missing
+					if dialect == sqlstore.SQLite { // SQLite would create a missing file, so use one that is no database
 						env.Setenv("NO_DATABASE", "sqlite://"+env.WorkDir+"/notes.txt")
 					} else {
 						env.Setenv("NO_DATABASE", empty+"_missing")

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// A disk that is full has no room for locks. It is one of 32 KiB, in a namespace of its
-// own.
+// A full disk has no room for locks. The test uses small tmpfs mounts, from 32 KiB up, in a separate
+// mount namespace.
 func TestTheDoctorFindsAFullDisk(t *testing.T) {
 	t.Parallel()
 	if !hasNamespaces() {

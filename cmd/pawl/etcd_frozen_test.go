@@ -14,7 +14,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// The first member of the URL takes connections, and says nothing.
+// The first member in the URL accepts connections, but never responds.
 func TestShortCommandsWithAFrozenMemberOfEtcd(t *testing.T) {
 	t.Parallel()
 	members := testserver.StartEtcd(t, testserver.EtcdOptions{Members: 3, Current: true})

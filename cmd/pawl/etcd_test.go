@@ -10,7 +10,7 @@ import (
 
 func TestCommandsOnEtcd(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0] // of its own, because the script looks at all keys
+	server := testserver.StartEtcd(t, testserver.EtcdOptions{})[0] // not the shared server, because the script lists all keys
 	etcdctl := testserver.EtcdProgram(t, "etcdctl", false)
 	scripts := testscript.Params{
 		Dir:                 "testdata/etcd",

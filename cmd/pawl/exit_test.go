@@ -50,8 +50,8 @@ func TestErrorsOfAStoreHaveTheirCode(t *testing.T) {
 	}
 }
 
-// A panic is an internal error, and not the exit code 2 of Go, which a command
-// may have had.
+// A panic exits with the code for an internal error. Go's default of 2 could be mistaken for the
+// command's exit code.
 func TestPanicIsAnInternalError(t *testing.T) {
 	var text strings.Builder
 	p := &program{out: panicWriter{}, err: &text}

@@ -13,8 +13,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A Go program detaches a lock for the commands of pawl, and resumes what pawl acquire has
-// left. Each command is a process of its own.
+// A Go program detaches a lock for use with the CLI, and resumes a lock from pawl acquire. Each CLI
+// command runs in a separate process.
 func TestAHandleGoesFromGoToTheProgramAndBack(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) string{

@@ -19,7 +19,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// hung is how long a test waits for what has to come.
+// hung is the timeout for events that must happen eventually.
 const hung = 2 * time.Minute
 
 // A pawlRun is a running pawl, without a terminal.
@@ -35,7 +35,7 @@ func startPawl(t *testing.T, url string, args ...string) *pawlRun {
 	return startCommand(t, url, exec.Command("pawl", args...))
 }
 
-// startCommand starts a command that is pawl, or becomes it.
+// startCommand starts cmd, which either is pawl or execs it.
 func startCommand(t *testing.T, url string, cmd *exec.Cmd) *pawlRun {
 	t.Helper()
 	r := &pawlRun{t: t, cmd: cmd, stderr: new(testserver.Output), ended: make(chan struct{})}
@@ -60,7 +60,7 @@ func startCommand(t *testing.T, url string, cmd *exec.Cmd) *pawlRun {
 	return r
 }
 
-// wait waits for the end, and returns how it came.
+// wait waits until the process exits, and returns its wait status.
 func (r *pawlRun) wait() syscall.WaitStatus {
 	r.t.Helper()
 	select {
@@ -71,7 +71,7 @@ func (r *pawlRun) wait() syscall.WaitStatus {
 	return r.cmd.ProcessState.Sys().(syscall.WaitStatus)
 }
 
-// ask runs pawl to its end and returns its exit code and output.
+// ask runs pawl, and returns its exit code and standard output.
 func ask(t *testing.T, url string, args ...string) (int, string) {
 	t.Helper()
 	cmd := exec.Command("pawl", args...)
@@ -89,7 +89,7 @@ func isHeld(t *testing.T, url, key string) bool {
 	return strings.Contains(shownBy(url, key), " is held by ")
 }
 
-// shownBy returns what pawl show prints. It starts no process, because tests call it again and again.
+// shownBy returns the output of pawl show. It runs in this process, because tests poll it.
 func shownBy(url, key string) string {
 	var out strings.Builder
 	(&program{out: &out, err: io.Discard}).execute([]string{"show", "--url", url, "--", key})
@@ -101,7 +101,7 @@ func awaitWaiter(t *testing.T, url, key string) {
 	polltest.Until(t, "the waiter", func() bool { return strings.Contains(shownBy(url, key), "waiting: 1") })
 }
 
-// words returns the words in a file, none if there is no file yet.
+// words returns the words in a file, or none if the file does not exist yet.
 func words(t *testing.T, name string) []string {
 	t.Helper()
 	b, err := os.ReadFile(name)
@@ -116,8 +116,7 @@ func alive(pid string) bool {
 	return err == nil && !strings.Contains(string(b), ") Z ")
 }
 
-// startTree runs the command tree under the lock k and returns the numbers of
-// its processes.
+// startTree runs the test command tree under the lock "k", and returns the PIDs of its processes.
 func startTree(t *testing.T, url string, args ...string) (*pawlRun, []string) {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "pids")
@@ -125,7 +124,8 @@ func startTree(t *testing.T, url string, args ...string) (*pawlRun, []string) {
 	return r, awaitTree(t, name)
 }
 
-// awaitTree returns the processes of the command tree that writes to the file name.
+// awaitTree waits until the test command tree has written its five PIDs to the file name, and returns
+// them.
 func awaitTree(t *testing.T, name string) []string {
 	t.Helper()
 	polltest.Until(t, "5 processes", func() bool { return len(words(t, name)) == 5 })
@@ -148,31 +148,31 @@ func startRedis(t *testing.T) (*testserver.Redis, string) {
 
 func fileURL(t *testing.T) string { return "file://" + t.TempDir() }
 
-// etcdURL returns an empty store on the shared server.
+// etcdURL returns the URL of an empty store on the shared server.
 func etcdURL(t *testing.T) string {
 	return "etcd://" + testserver.SharedEtcd(t, false).Addr + "/" + testserver.Unique() + "/"
 }
 
-// zooKeeperURL returns an empty store on the shared server.
+// zooKeeperURL returns the URL of an empty store on the shared server.
 func zooKeeperURL(t *testing.T) string {
 	return "zk://" + warmZooKeeper(t) + "/" + testserver.Unique() + "?tick=100ms"
 }
 
-// An operator deletes the key. Someone else may have it from now on, and so the
-// command has until --kill-after.
+// An operator deletes the key. Another holder may get it immediately, so the command has only
+// --kill-after to exit.
 func TestDeletedKeyStopsAllProcesses(t *testing.T) {
 	t.Parallel()
 	stopsAll(t, "k")
 }
 
-// Of several locks the loss of one is enough, and the other is not given back
-// before all processes are dead.
+// Losing one of several locks stops the command. The other lock is not released until all processes
+// are dead.
 func TestLossOfOneOfSeveralStopsAllProcesses(t *testing.T) {
 	t.Parallel()
 	stopsAll(t, "j", "--also", "j")
 }
 
-// stopsAll deletes the key of a run.
+// stopsAll deletes key during a pawl run, and checks that all of the command's processes are stopped.
 func stopsAll(t *testing.T, key string, args ...string) {
 	r, url := startRedis(t)
 	run, pids := startTree(t, url, append([]string{"--ttl", "12", "--kill-after", "0.3"}, args...)...)
@@ -204,7 +204,7 @@ func TestKilledHolderIsSucceededWithinItsTTL(t *testing.T) {
 	for _, url := range []string{redis, fileURL(t)} {
 		holder := startPawl(t, url, "run", "--ttl", "9", "-k", "0.5", "k", "--", "sleep", "600")
 		polltest.Until(t, "the holder", func() bool { return isHeld(t, url, "k") })
-		waiter := startPawl(t, url, "run", "--ttl", "1h", "k", "--", "true") // it would hang if it went by its own TTL
+		waiter := startPawl(t, url, "run", "--ttl", "1h", "k", "--", "true") // the test would time out if the waiter waited for its own TTL
 		awaitWaiter(t, url, "k")
 		if err := holder.cmd.Process.Kill(); err != nil {
 			t.Fatal(err)
@@ -215,12 +215,12 @@ func TestKilledHolderIsSucceededWithinItsTTL(t *testing.T) {
 			}
 		})
 	}
-	for _, check := range checks { // both TTLs run at once
+	for _, check := range checks { // let both TTLs elapse concurrently
 		check()
 	}
 }
 
-// The kernel ends the command of a wrapper that was killed.
+// The kernel kills the command if pawl run is killed.
 func TestKilledWrapperTakesItsCommandAlong(t *testing.T) {
 	t.Parallel()
 	name := filepath.Join(t.TempDir(), "pid")
@@ -232,13 +232,13 @@ func TestKilledWrapperTakesItsCommandAlong(t *testing.T) {
 	polltest.Until(t, "the end of the command", func() bool { return !alive(words(t, name)[0]) })
 }
 
-// The command gets the signal, has its time, and is gone before the lock is.
+// The command gets the signal, has time to clean up, and exits before the lock is released.
 func TestStopSignalsReachTheCommandFirst(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		signal syscall.Signal
 		name   string
-		died   bool // the wrapper, too, dies of it
+		died   bool // whether pawl run also dies of the signal
 	}{
 		{syscall.SIGTERM, "TERM", true},
 		{syscall.SIGINT, "INT", true},
@@ -264,8 +264,7 @@ func TestStopSignalsReachTheCommandFirst(t *testing.T) {
 	}
 }
 
-// If a stop signal ends the command, it also ends the processes that the command leaves
-// behind.
+// If a stop signal kills the command, pawl also stops the processes that the command leaves behind.
 func TestStopSignalEndsTheWholeTree(t *testing.T) {
 	t.Parallel()
 	url, name := fileURL(t), filepath.Join(t.TempDir(), "pids")
@@ -286,7 +285,7 @@ func TestStopSignalEndsTheWholeTree(t *testing.T) {
 	}
 }
 
-// A command that ignores TERM does not keep the lock for ever.
+// A command that ignores TERM must not keep the lock forever.
 func TestCommandThatIgnoresTermIsKilled(t *testing.T) {
 	t.Parallel()
 	const killAfter = 500 * time.Millisecond
@@ -309,8 +308,7 @@ func TestCommandThatIgnoresTermIsKilled(t *testing.T) {
 	}
 }
 
-// A waiter that is told to stop does not start its command, and leaves no place
-// in the queue.
+// A waiter that gets a stop signal leaves the queue, and does not start its command.
 func TestStopSignalEndsTheWaiting(t *testing.T) {
 	t.Parallel()
 	_, redis := startRedis(t)
@@ -321,7 +319,7 @@ func TestStopSignalEndsTheWaiting(t *testing.T) {
 		name := filepath.Join(t.TempDir(), "started")
 		waiter := startPawl(t, url, "run", "k", "--", "touch", name)
 		awaitWaiter(t, url, "k")
-		_ = waiter.cmd.Process.Signal(syscall.SIGUSR1) // is nothing to a waiter
+		_ = waiter.cmd.Process.Signal(syscall.SIGUSR1) // a waiter ignores this one
 		_ = waiter.cmd.Process.Signal(syscall.SIGTERM)
 		if ws := waiter.wait(); ws.Signal() != syscall.SIGTERM {
 			t.Errorf("%s: got wait status %#x, want death by TERM", url, ws)
@@ -335,8 +333,8 @@ func TestStopSignalEndsTheWaiting(t *testing.T) {
 	}
 }
 
-// A waiter who is stopped keeps its place for a while. Those behind it are not told
-// that it holds the lock, nor how to take it away.
+// A stopped waiter keeps its place for a while. The messages for those behind it must not call it a
+// holder, or suggest a forced release.
 func TestWhoIsFirstInLineIsNoHolder(t *testing.T) {
 	t.Parallel()
 	url, handle := fileURL(t), filepath.Join(t.TempDir(), "handle")
@@ -344,7 +342,8 @@ func TestWhoIsFirstInLineIsNoHolder(t *testing.T) {
 		t.Fatalf("got exit code %d of acquire, want 0", code)
 	}
 	first := startPawl(t, url, "run", "--ttl", "1h", "k", "--", "true")
-	// pawl show sees the waiter earlier, when it may still have the record locked.
+	// Wait for the message. pawl show would see the waiter earlier, when it may still have the record
+	// locked.
 	polltest.Until(t, "the waiter", func() bool { return strings.Contains(first.stderr.String(), "give up: ") })
 	_ = first.cmd.Process.Signal(syscall.SIGSTOP)
 	if code, _ := ask(t, url, "release", "k", "--handle-file", handle); code != 0 {
@@ -362,14 +361,14 @@ func TestWhoIsFirstInLineIsNoHolder(t *testing.T) {
 	}
 }
 
-// homeOf makes a directory of the user uid, with the program pawl in it. It skips the
-// test if that is not run by root, which alone can be another user.
+// homeOf creates a home directory for the user uid, with a copy of the pawl binary. It skips the test
+// unless it runs as root, which is needed to switch users.
 func homeOf(t *testing.T, uid int) string {
 	t.Helper()
 	if os.Getuid() != 0 {
 		t.Skip("needs root, to run pawl as another user")
 	}
-	dir, err := os.MkdirTemp("", "pawl-home-") // t.TempDir is closed to others
+	dir, err := os.MkdirTemp("", "pawl-home-") // other users can't access t.TempDir
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -387,7 +386,8 @@ func homeOf(t *testing.T, uid int) string {
 	return dir
 }
 
-// pawlAs returns pawl, to be run by the user uid whose home is dir, with its locks there.
+// pawlAs returns a command that runs pawl as the user uid, with dir as its home and its locks in
+// there.
 func pawlAs(uid uint32, dir string, args ...string) *exec.Cmd {
 	cmd := exec.Command(dir+"/pawl", args...)
 	cmd.Env = append(os.Environ(), "PAWL_URL=file://"+dir+"/locks", "HOME="+dir)
@@ -396,16 +396,16 @@ func pawlAs(uid uint32, dir string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// A command may use up the processes that its user may have. Go's runtime ends a program
-// that can't make a thread then: pawl has those that it needs before the command starts.
-// The settings of the runtime make it want a thread for each of 16 processors, often.
+// A command may exhaust its user's process limit. The Go runtime aborts if it then can't create a
+// thread, so pawl creates the threads that it needs before it starts the command. GOMAXPROCS=16 and
+// GOGC=1 make the runtime frequently need a thread for each of 16 processors.
 func TestCommandThatUsesUpTheProcessLimit(t *testing.T) {
 	t.Parallel()
 	prlimit, err := exec.LookPath("prlimit")
 	if err != nil {
 		testserver.Miss(t, "prlimit", err.Error())
 	}
-	const uid = 64321 // nobody else's: the limit is for all processes of a user
+	const uid = 64321 // an otherwise unused UID, because the limit counts all processes of a user
 	dir := homeOf(t, uid)
 	const fill = `trap "exec sleep 60" EXIT; while :; do sleep 60 & done` // a shell that can't fork exits
 	cmd := pawlAs(uid, dir, "--nproc=60", dir+"/pawl", "run", "--ttl", "12", "--max-runtime", "8", "k", "--", "sh", "-c", fill)
@@ -445,7 +445,8 @@ func processesOfSession(t *testing.T, session int) map[int]string {
 	return names
 }
 
-// A home that is closed to this user belongs to another one: programs such as setpriv keep HOME.
+// If this user can't access HOME, it belongs to another user. That happens because programs such as
+// setpriv keep HOME.
 func TestHomeOfAnotherUser(t *testing.T) {
 	t.Parallel()
 	const nobody = 65534
@@ -470,8 +471,8 @@ func TestHomeOfAnotherUser(t *testing.T) {
 	}
 }
 
-// If pawl has no right to kill the command, for example after sudo, the lock is kept
-// until the command ends.
+// If pawl has no permission to kill the command, for example after sudo, it keeps the lock until the
+// command exits.
 func TestWhatCanNotBeStoppedKeepsTheLock(t *testing.T) {
 	t.Parallel()
 	setpriv, err := exec.LookPath("setpriv")
@@ -534,7 +535,7 @@ func TestWhatCanNotBeStoppedKeepsTheLock(t *testing.T) {
 	}
 }
 
-// nohup is not undone: neither by the wrapper nor for its command.
+// If HUP is ignored, as under nohup, it stays ignored in both pawl and its command.
 func TestIgnoredHangupStaysIgnored(t *testing.T) {
 	t.Parallel()
 	url, dir := fileURL(t), t.TempDir()
@@ -556,8 +557,8 @@ func TestIgnoredHangupStaysIgnored(t *testing.T) {
 	}
 }
 
-// A message that nobody reads kills neither the wrapper nor its command. If nobody gets
-// the handle, the lock is released. A command that only prints just ends.
+// A closed pipe on the output must kill neither pawl run nor its command. If pawl acquire can't
+// deliver the handle, it releases the lock. A pawl command that only prints dies of SIGPIPE.
 func TestMessagesThatNobodyReads(t *testing.T) {
 	t.Parallel()
 	url := fileURL(t)
@@ -591,7 +592,7 @@ func TestMessagesThatNobodyReads(t *testing.T) {
 	}
 }
 
-// Eight processes and one lock: never two inside, fences rise.
+// Eight processes compete for one lock. No two hold it at the same time, and the tokens increase.
 func TestOneAtATime(t *testing.T) {
 	t.Parallel()
 	_, redis := startRedis(t)

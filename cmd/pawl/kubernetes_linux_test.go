@@ -10,10 +10,11 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A script has no variables but these, and no home. So it finds no cluster of this machine.
+// A script gets only these environment variables, and not the real home directory, so it can't find a
+// cluster that is configured on this machine.
 func TestCommandsOnKubernetes(t *testing.T) {
 	t.Parallel()
-	testserver.SharedKubernetes(t) // or skip
+	testserver.SharedKubernetes(t) // skips the test if Kubernetes is unavailable
 	kubectl := testserver.Conda(t, "kubernetes", "kubectl")
 	params := scripts("testdata/kubernetes")
 	params.Condition = func(string) (bool, error) { return hasNamespaces(), nil }

@@ -20,14 +20,14 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// The race detector has every process that it is in sleep for a second at its
-// end, unless told not to.
+// quickEnd is a GORACE setting. Without it, the race detector makes every process sleep for a second
+// before it exits.
 const quickEnd = "atexit_sleep_ms=0"
 
 func TestMain(m *testing.M) {
 	os.Setenv("GORACE", quickEnd)
 	testscript.Main(tests{m}, map[string]func(){
-		"pawl": func() { // on a busy machine, too, it completes the names of locks
+		"pawl": func() { // long timeouts, so that completion and the like work on a busy machine
 			(&program{out: os.Stdout, err: os.Stderr, completionTime: hung, passwordTime: hung, outputTime: hung}).main()
 		},
 		"impatient-pawl": func() {
@@ -50,8 +50,8 @@ func TestMain(m *testing.M) {
 
 type tests struct{ *testing.M }
 
-// Run runs the tests with no signal ignored. The processes that the tests start must not
-// inherit a nohup, or the & of a script.
+// Run runs the tests with no signal ignored. Otherwise the processes that the tests start would
+// inherit the ignored signals of nohup, or of a script's background job.
 func (t tests) Run() int {
 	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGQUIT, syscall.SIGHUP} {
 		if signal.Ignored(s) {
@@ -61,8 +61,8 @@ func (t tests) Run() int {
 	return testserver.Run(t.M)
 }
 
-// status runs a command, and exits with 0 if the command ends as the first argument says.
-// A number is an exit code, a name is a signal that ended it.
+// status runs a command, and exits with 0 if the command's result matches the first argument. That is
+// either an exit code, or the name of the signal that killed the command.
 func status() {
 	cmd := exec.Command(os.Args[2], os.Args[3:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
@@ -81,9 +81,9 @@ func status() {
 	}
 }
 
-// await runs a command until it exits with 0, or hangs.
+// await reruns a command until it exits with 0. It fails after the timeout hung.
 func await() {
-	for began := time.Now(); time.Since(began) < hung; time.Sleep(10*time.Millisecond + time.Since(began)/10) { // each try starts a process
+	for began := time.Now(); time.Since(began) < hung; time.Sleep(10*time.Millisecond + time.Since(began)/10) { // back off, because each try starts a process
 		if exec.Command(os.Args[1], os.Args[2:]...).Run() == nil {
 			return
 		}
@@ -92,7 +92,8 @@ func await() {
 	os.Exit(1)
 }
 
-// told runs a pawl that waits for a lock, and ends it as soon as it has said so.
+// told runs a pawl command that waits for a lock, and stops it as soon as it has printed its waiting
+// message.
 func told() {
 	said := new(testserver.Output)
 	cmd := exec.Command(os.Args[1], os.Args[2:]...)
@@ -105,9 +106,9 @@ func told() {
 	poll("a word about the waiting", func() bool { return strings.Contains(said.String(), "give up: ") })
 }
 
-// renewed runs pawl check with its arguments until the end of the lease has moved.
+// renewed repeatedly runs pawl check with its arguments, until the lease's expiry has moved forward.
 func renewed() {
-	var latest time.Time // that the end can have been at the first look
+	var latest time.Time // the upper bound of the expiry at the first check
 	poll("a renewal", func() bool {
 		asked := time.Now()
 		var r renewal
@@ -123,8 +124,8 @@ func renewed() {
 	})
 }
 
-// contested runs pawl ls with its arguments until pawl verify has enough to judge by. With
-// twice as many holders as its 8 mutexes, those have changed hands.
+// contested repeatedly runs pawl ls with its arguments, until pawl verify has done enough for a
+// verdict. Once its 8 mutexes have had 16 different holders in total, locks must have changed hands.
 func contested() {
 	seen := map[string]bool{}
 	poll("mutexes that change hands", func() bool {
@@ -144,9 +145,9 @@ func poll(what string, ok func() bool) {
 	}
 }
 
-// tree is a command that leaves processes in every possible way, and ignores TERM. It
-// writes their process IDs to the file that is its argument. There are five: itself, a
-// child, a process in its own session, an orphan, and a process in its own process group.
+// tree is a command that ignores TERM, and leaves processes behind in every possible way. It writes
+// their PIDs to the file that its argument names. There are five: itself, a child, a process in its
+// own session, an orphan, and a process in its own process group.
 func tree() {
 	signal.Ignore(syscall.SIGTERM)
 	script := `echo $$ >>"$1"; trap "" TERM HUP
@@ -161,8 +162,7 @@ while :; do sleep 1; done`
 	}
 }
 
-// apart is a command that makes a process group of its own, and exits with 5 when
-// it gets INT.
+// apart is a command that moves to its own process group, and exits with 5 when it gets INT.
 func apart() {
 	interrupted := make(chan os.Signal, 1)
 	signal.Notify(interrupted, os.Interrupt)
@@ -208,7 +208,7 @@ func TestScripts(t *testing.T) {
 	testscript.Run(t, scripts("testdata/script"))
 }
 
-// scripts are those of dir, and files, which need no server.
+// scripts returns the testscript parameters for the scripts in dir or files, which need no server.
 func scripts(dir string, files ...string) testscript.Params {
 	return testscript.Params{
 		Dir:                 dir,
@@ -226,8 +226,8 @@ func scripts(dir string, files ...string) testscript.Params {
 	}
 }
 
-// send returns a command of scripts that sends s to the background command whose
-// command line has the text args[0] in it.
+// send returns a testscript command that sends s to the background command whose command line contains
+// args[0].
 func send(s syscall.Signal) func(ts *testscript.TestScript, _ bool, args []string) {
 	return func(ts *testscript.TestScript, _ bool, args []string) {
 		for _, cmd := range ts.BackgroundCmds() {
@@ -240,8 +240,7 @@ func send(s syscall.Signal) func(ts *testscript.TestScript, _ bool, args []strin
 	}
 }
 
-// TestRedisScripts runs the scripts that need a server, on one of their own
-// each.
+// TestRedisScripts runs the scripts that need Redis, on servers that no other test uses.
 func TestRedisScripts(t *testing.T) {
 	t.Parallel()
 	testserver.Require(t, "redis", testserver.Program(), "redis-cli")

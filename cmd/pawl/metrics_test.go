@@ -13,8 +13,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// node_exporter serves all files of a machine on one page, and refuses them if they have
-// the same metric twice.
+// node_exporter merges all metrics files of a machine into one page, and rejects them if a series
+// occurs twice.
 func TestNodeExporterTakesTheMetricsOfSeveralLocks(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

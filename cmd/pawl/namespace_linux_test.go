@@ -10,7 +10,7 @@ func hasNamespaces() bool {
 	return exec.Command("unshare", "--fork", "--pid", "--mount-proc", "true").Run() == nil
 }
 
-// unshared runs pawl as process 1 of a namespace and returns its exit code.
+// unshared runs pawl as PID 1 of a new namespace, and returns its exit code.
 func unshared(t *testing.T, args ...string) int {
 	t.Helper()
 	cmd := exec.Command("unshare", append([]string{"--fork", "--pid", "--mount-proc", "pawl"}, args...)...)

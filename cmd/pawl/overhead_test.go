@@ -13,13 +13,13 @@ import (
 
 var overheadRounds = flag.Int("overhead", 0, "measure what pawl run costs in so many rounds, on a machine that does nothing else")
 
-// These limit what pawl run may cost on top of its command, with locks in a directory.
+// These are the limits for the overhead of pawl run over its command, with the file store.
 const (
 	mostOverhead = 30 * time.Millisecond
 	mostMemory   = 40 << 20
 )
 
-// The program is built as for a release: make bench-run.
+// This test builds the CLI with the flags of a release. Run it with make bench-run.
 func TestRunCostsLittle(t *testing.T) {
 	rounds := *overheadRounds
 	if rounds == 0 {
@@ -53,7 +53,7 @@ func TestRunCostsLittle(t *testing.T) {
 	}
 }
 
-// measure runs a command to its end and returns how long that took.
+// measure runs a command, and returns how long it took.
 func measure(t *testing.T, name string, args ...string) time.Duration {
 	t.Helper()
 	cmd := exec.Command(name, args...)
@@ -66,7 +66,7 @@ func measure(t *testing.T, name string, args ...string) time.Duration {
 	return took
 }
 
-// median sorts list and returns what is in its middle.
+// median sorts list, and returns its middle element.
 func median[T int64 | time.Duration](list []T) T {
 	slices.Sort(list)
 	return list[len(list)/2]

@@ -15,17 +15,17 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A holder that is cut off from the
-// store has its command dead, and all that came of it, before another's begins.
-// Both write to one log, which has to be all of the one and then the other.
+// If a holder is cut off from the store, its command and all descendants must be dead before the next
+// holder's command starts. Both commands write to one log, in which their lines must not interleave.
 func TestPartitionedHoldersCommandIsDeadBeforeAnothersBegins(t *testing.T) {
 	t.Parallel()
 	redis, url := startRedis(t)
 	proxy := testserver.StartProxy(t, redis.Addr)
 	log := filepath.Join(t.TempDir(), "log")
 	const write = `trap "" TERM HUP INT; echo "$1 $$" >>"$2"; while :; do echo "$1 $$" >>"$2"; sleep 0.1; done`
-	// The commands ignore TERM, and so KILL comes just before the end of the lease. That of
-	// polite ends at once. From a TTL of 10s on, the margins are as wide as they get.
+	// The holder's commands ignore TERM, so they get KILL just before the lease expires. The command of
+	// polite exits immediately on TERM. The TTLs are above 10s, where the safety margins reach their
+	// maximum.
 	tree := filepath.Join(t.TempDir(), "tree")
 	polite := startPawl(t, "redis://"+proxy.Addr, "run", "--ttl", "16", "-k", "6", "j", "-c", `echo running >&2; exec sleep 600`)
 	holder := startPawl(t, "redis://"+proxy.Addr, "run", "--ttl", "12", "k", "--", "sh", "-c",
@@ -35,8 +35,8 @@ func TestPartitionedHoldersCommandIsDeadBeforeAnothersBegins(t *testing.T) {
 	polltest.Until(t, "three who write", func() bool { return len(writers(t, log, "first")) == 3 })
 	waiter := startPawl(t, url, "run", "k", "--", "sh", "-c", `for i in 1 2 3 4 5 6 7 8 9; do echo "second $$" >>"$1"; sleep 0.1; done`, "sh", log)
 	awaitWaiter(t, url, "k")
-	// A pawl that is frozen kills nobody, so the store keeps the claim until pawl has acted. That
-	// it acts in time is shown in virtual time, by TestWhenACommandIsKilled.
+	// A stalled pawl can't kill anything, so this test keeps the claim alive in the store until pawl
+	// has acted. TestWhenACommandIsKilled shows in virtual time that it acts in time.
 	claim := redis.Do("GET", "lock:k")
 	keep := func(milliseconds int) {
 		redis.Do("EVAL", `return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('PEXPIRE', KEYS[1], ARGV[2]) or 0`, 1, "lock:k", claim, milliseconds)
@@ -62,7 +62,7 @@ func TestPartitionedHoldersCommandIsDeadBeforeAnothersBegins(t *testing.T) {
 			t.Errorf("got %q on standard error, want %q in it", run.stderr, want)
 		}
 	}
-	var runs []string // the writers, in order
+	var runs []string // the writers' names, in the order of their runs of lines
 	for line := range strings.Lines(read(t, log)) {
 		if name, _, _ := strings.Cut(line, " "); len(runs) == 0 || runs[len(runs)-1] != name {
 			runs = append(runs, name)
@@ -78,7 +78,7 @@ func TestPartitionedHoldersCommandIsDeadBeforeAnothersBegins(t *testing.T) {
 	}
 }
 
-// writers returns the numbers of the processes that have written to a log.
+// writers returns the PIDs of the processes that have written to log under name.
 func writers(t *testing.T, log, name string) []string {
 	t.Helper()
 	var pids []string
@@ -104,8 +104,8 @@ func read(t *testing.T, name string) string {
 	return string(b)
 }
 
-// A release that the store does not confirm is told, with the time
-// when the lock ends by itself, and is no failure of the command.
+// If the store does not confirm the release, pawl reports that, with the time until the lock expires,
+// and still exits with the command's code.
 func TestReleaseThatFailsKeepsTheExitCode(t *testing.T) {
 	t.Parallel()
 	redis, _ := startRedis(t)
@@ -125,8 +125,7 @@ func TestReleaseThatFailsKeepsTheExitCode(t *testing.T) {
 	}
 }
 
-// --wait covers all of the waiting, for a server that never answers
-// too.
+// --wait bounds the whole wait, even if the server never responds.
 func TestWaitBoundsTheWholeWaiting(t *testing.T) {
 	t.Parallel()
 	redis, url := startRedis(t)
@@ -139,7 +138,7 @@ func TestWaitBoundsTheWholeWaiting(t *testing.T) {
 	if took := time.Since(began); took < time.Second {
 		t.Errorf("it gave up after %v, want --wait 1", took)
 	}
-	// It is not over too soon either.
+	// The wait must not end too early either.
 	if code, _ := ask(t, url, "acquire", "k", "--ttl", "1h"); code != 0 {
 		t.Fatalf("got exit code %d of acquire, want 0", code)
 	}

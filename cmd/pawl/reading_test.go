@@ -16,7 +16,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// readEverything runs each command that only reads on a store without locks.
+// readEverything runs each read-only command on a store that has no locks.
 func readEverything(t *testing.T, url string) {
 	t.Helper()
 	t.Setenv("PAWL_LOCKS", `[{"lock":"k","holder":"h"}]`)
@@ -44,7 +44,7 @@ func TestReadingChangesNoFile(t *testing.T) {
 	files := func() map[string]string {
 		all := map[string]string{}
 		_ = filepath.WalkDir(dir, func(name string, _ fs.DirEntry, _ error) error {
-			b, _ := os.ReadFile(name) // nothing of a directory
+			b, _ := os.ReadFile(name) // empty for a directory
 			all[name] = string(b)
 			return nil
 		})

@@ -23,13 +23,13 @@ func TestARedisReplicaIsShownAndDecidesNothing(t *testing.T) {
 			} else {
 				s.Do("ACL", "SETUSER", "default", "-info")
 			}
-			s.Do("CONFIG", "SET", "maxmemory", "1") // a full master still answers
+			s.Do("CONFIG", "SET", "maxmemory", "1") // a master that is out of memory must still respond
 			expectOnRedis(t, url, "check k --handle "+handle, 0)
 			expectOnRedis(t, url, "force-release k --id other --yes", exitBusy, "no longer holds")
 			s.Do("REPLICAOF", "127.0.0.1", testserver.FreePort(t))
 			expectOnRedis(t, url, "show k", 0, "held")
 			expectOnRedis(t, url, "force-release k --id other --yes", exitUnreachable, "is a replica")
-			if name == "read-only" { // pawl check tries until its patience is over
+			if name == "read-only" { // only once, because pawl check retries until its timeout
 				expectOnRedis(t, url, "check k --handle "+handle, exitUnreachable)
 			}
 		})

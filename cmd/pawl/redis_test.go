@@ -10,7 +10,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// expectOnRedis runs the program, and compares its exit code and some words of all that it prints.
+// expectOnRedis runs the CLI. It checks the exit code, and that the combined output contains each of
+// words.
 func expectOnRedis(t *testing.T, url, args string, code int, words ...string) string {
 	t.Helper()
 	cmd := exec.Command("pawl", strings.Fields(args)...)
@@ -29,7 +30,8 @@ func expectOnRedis(t *testing.T, url, args string, code int, words ...string) st
 	return string(out)
 }
 
-// shortCommandsWork runs each short command while frozen does not answer. The doctor names it.
+// shortCommandsWork checks that the short-lived commands work while the server frozen does not
+// respond, and that pawl doctor names that server.
 func shortCommandsWork(t *testing.T, url string, frozen *testserver.Redis) {
 	t.Helper()
 	frozen.Stop()

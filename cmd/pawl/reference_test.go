@@ -70,7 +70,7 @@ func reference(root *cobra.Command) string {
 func table(b *strings.Builder, left, right string, rows [][2]string) {
 	fmt.Fprintf(b, "| %s | %s |\n|---|---|\n", left, right)
 	for _, row := range rows {
-		if !strings.Contains(row[0], "'") { // "the command's" is no code
+		if !strings.Contains(row[0], "'") { // prose such as "the command's" is not formatted as code
 			row[0] = "`" + row[0] + "`"
 		}
 		fmt.Fprintf(b, "| %s | %s |\n", escapePipes(row[0]), escapePipes(literal.ReplaceAllString(row[1], "`$0`")))
@@ -92,8 +92,8 @@ func TestReferenceEscapesPipesInTableCells(t *testing.T) {
 // literal matches a flag, or the beginning of a URL.
 var literal = regexp.MustCompile(`--[a-z-]+|[a-z+-]+://`)
 
-// document writes a section for each command under cmd. It only names a flag that is
-// explained already.
+// document writes a section for each command under cmd. For a flag that an earlier section explains,
+// it writes only the name.
 func document(b *strings.Builder, cmd *cobra.Command, explained map[string]bool) {
 	for _, c := range cmd.Commands() {
 		if !c.IsAvailableCommand() || c.HasAvailableSubCommands() {
@@ -137,7 +137,6 @@ func TestEveryURLInTheHelpIsOne(t *testing.T) {
 	}
 }
 
-// A reader of a help text wants to see an example.
 func TestEveryHelpHasAnExample(t *testing.T) {
 	var visit func(cmd *cobra.Command)
 	visit = func(cmd *cobra.Command) {

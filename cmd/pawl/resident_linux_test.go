@@ -9,9 +9,9 @@ import (
 
 var highWater = regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
 
-// resident returns the largest resident set of a run of program so far, in bytes. The
-// command that program runs asks for it. The number that the kernel gives to the parent
-// would include the parent's own memory, because the child begins as a copy.
+// resident returns the peak resident set size of a pawl run, in bytes. The command under the lock
+// reads it from /proc. The figure that the kernel reports to the parent would include the parent's own
+// memory, because the child starts as a copy of it.
 func resident(t *testing.T, program, url string) int64 {
 	t.Helper()
 	out, err := exec.Command(program, "run", "--url", url, "k", "--", "/bin/sh", "-c", "cat /proc/$PPID/status").CombinedOutput()

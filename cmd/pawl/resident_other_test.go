@@ -4,5 +4,5 @@ package main
 
 import "testing"
 
-// resident is not measured where there is no /proc.
+// resident returns 0, because it can't be measured without /proc.
 func resident(*testing.T, string, string) int64 { return 0 }

@@ -84,7 +84,7 @@ func FuzzScrubbingNeverChangesTheStore(f *testing.F) {
 		text := scrubURL(raw, used)
 		after, err := open.Parse(text)
 		if err != nil {
-			return // the nested pawl fails
+			return // a nested pawl would fail, and so can't use the wrong store
 		}
 		before := parsedURL(t, raw)
 		if after.String() != before.String() || after.Path != before.Path || open.SecretParameter(after) {

@@ -29,7 +29,7 @@ func TestTheServerReloadsUsersAndCertificate(t *testing.T) {
 		}
 	}
 	const token = "0123456789abcdef0123"
-	var client http.Client // trusts the last certificate alone
+	var client http.Client // trusts only the latest certificate
 	write := func(user string) {
 		public, private, _ := ed25519.GenerateKey(nil)
 		c := &x509.Certificate{NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{{127, 0, 0, 1}}}

@@ -10,7 +10,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// Stores differ in what they tell of a claim, and the server has nothing else to go by.
+// Stores differ in what they report about a claim, and the server has no other source of information.
 func TestTheServerOnRealStores(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) string{

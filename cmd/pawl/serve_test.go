@@ -26,13 +26,14 @@ func startServer(t *testing.T, url string, args ...string) (*pawlRun, string) {
 	r := startPawl(t, url, append([]string{"serve", "--listen", "127.0.0.1:0"}, args...)...)
 	address := ""
 	polltest.Until(t, "the address of the server", func() bool {
-		address = strings.TrimPrefix(regexp.MustCompile(` http://127\.0\.0\.1:[0-9]+`).FindString(r.stderr.String()), " ") // not the endpoint of the store
+		address = strings.TrimPrefix(regexp.MustCompile(` http://127\.0\.0\.1:[0-9]+`).FindString(r.stderr.String()), " ") // the leading space excludes a store's endpoint= URL
 		return address != ""
 	})
 	return r, address
 }
 
-// call sends a request and returns the status and the answer. If body is empty, it is a GET.
+// call sends a request, and returns the response's status and body. The method is GET if body is
+// empty, and otherwise POST.
 func call(t *testing.T, url, body string, change func(*http.Request)) (int, string) {
 	t.Helper()
 	method := http.MethodGet
@@ -132,7 +133,7 @@ func TestTheServerKnowsItsUsers(t *testing.T) {
 	for _, c := range []struct {
 		who          string
 		is           func(*http.Request)
-		look, change int // the status that they get
+		look, change int // the expected status of a read and of an acquire
 	}{
 		{"nobody", nil, 401, 401},
 		{"a stranger", as("eve", password), 401, 401},
@@ -218,7 +219,7 @@ func TestAProxyNamesTheUser(t *testing.T) {
 		r := httptest.NewRequest(http.MethodGet, "/", nil)
 		r.RemoteAddr = c.from
 		r.Header["X-Forwarded-User"] = c.names
-		for _, passedOn := range []string{"", "Basic YW5uYTpzZWNyZXQ=", "Bearer x"} { // as nginx does
+		for _, passedOn := range []string{"", "Basic YW5uYTpzZWNyZXQ=", "Bearer x"} { // nginx forwards the Authorization header
 			r.Header.Set("Authorization", passedOn)
 			if _, got := l.Authorize(r); got != c.want {
 				t.Errorf("%q from %s with %q: got the role %s, want %s", c.names, c.from, passedOn, got, c.want)
@@ -227,8 +228,8 @@ func TestAProxyNamesTheUser(t *testing.T) {
 	}
 }
 
-// Without --hosts, only loopback names will do: a page elsewhere can let its own name resolve
-// to this machine, and then send any header.
+// The server accepts only loopback names and those in --hosts. Otherwise a foreign web page could make
+// its own name resolve to this machine (DNS rebinding), and then send any header.
 func TestHostsOfTheServer(t *testing.T) {
 	t.Parallel()
 	_, url := startServer(t, fileURL(t), "--user-header", "X-User", "--hosts", "Locks.example.com")
@@ -280,7 +281,7 @@ func TestTheServerEndsWithoutItsLocks(t *testing.T) {
 	if got := <-waited; got == http.StatusOK {
 		t.Error("a waiter got a lock that is held")
 	}
-	// The program takes the handle, and the lock is still there.
+	// The lock has survived the server, and the CLI accepts its handle.
 	if code, _ := ask(t, url, "release", "k", "--handle", grant.Handle); code != exitOK {
 		t.Errorf("pawl release: got exit code %d, want 0", code)
 	}

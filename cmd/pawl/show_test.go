@@ -60,10 +60,11 @@ func TestATransactionThatKeepsALockIsNamed(t *testing.T) {
 			t.Fatal(err)
 		}
 		expect("show k", exitOK, `"k" is free`)
-		_ = lease.Release(t.Context()) // it is lost
+		_ = lease.Release(t.Context()) // fails, because the lock was force-released
 	}
 
-	// Only the server knows that it has fsync off, and which parameters are its settings.
+	// These errors need a connection: only the server knows that fsync is off, and which parameters are
+	// valid settings.
 	expect("acquire k --require durable", exitConfig, "--require durable")
 	url += "&colour=blue"
 	expect("show k", exitConfig, `parameter "colour"`)

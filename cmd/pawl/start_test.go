@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// Each package that is linked is initialised at every start, whether it is used or
-// not. These cost much and were got rid of.
+// Every linked package is initialised at each start, whether it is used or not. These packages are
+// slow to initialise, so they must not be linked.
 func TestProgramLeavesOutWhatStartsSlowly(t *testing.T) {
 	t.Parallel()
 	out, err := exec.Command("go", "list", "-deps", ".").Output()
@@ -23,7 +23,7 @@ func TestProgramLeavesOutWhatStartsSlowly(t *testing.T) {
 		t.Fatalf("got no cobra among %d packages: they are not those of the program", len(linked))
 	}
 	for _, p := range []string{
-		"github.com/cpuguy83/go-md2man/v2/md2man", // for manual pages: see page
+		"github.com/cpuguy83/go-md2man/v2/md2man", // the function page writes the man pages without it
 		"github.com/russross/blackfriday/v2",      // compiles regular expressions
 		"github.com/spf13/cobra/doc",              // imports the two above
 		"go.yaml.in/yaml/v3",
@@ -36,8 +36,8 @@ func TestProgramLeavesOutWhatStartsSlowly(t *testing.T) {
 
 var initialised = regexp.MustCompile(`(?m)^init (main|github\.com/pawlock/\S+) @.* (\d+) bytes, \d+ allocs$`)
 
-// startsLightly fails if packages of ours make much before main: tables and scripts
-// are for those who use them.
+// startsLightly fails the test if one of pawl's packages allocates much before main. Tables and
+// scripts must be built only when they are used.
 func startsLightly(t *testing.T, program string) {
 	t.Helper()
 	const most = 8 << 10

@@ -11,8 +11,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// What is passed on, and what is the
-// wrapper's own. Nothing comes that nobody has sent.
+// pawl run forwards some signals, and keeps others to itself. The command gets no signal that nobody
+// sent.
 func TestSignalsThatArePassedOn(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -21,14 +21,14 @@ func TestSignalsThatArePassedOn(t *testing.T) {
 		`for s in HUP INT QUIT ALRM USR1 USR2 CONT WINCH URG PIPE PROF 36; do trap "echo $s >>\"$1\"" $s; done; trap 'echo TERM >>"$1"; exit 9' TERM
 		touch "$1.ready"; while :; do sleep 0.1; done`, "sh", log)
 	polltest.Until(t, "the traps", func() bool { _, err := os.Stat(log + ".ready"); return err == nil })
-	time.Sleep(500 * time.Millisecond) // by now all events that need no cause have come
+	time.Sleep(500 * time.Millisecond) // long enough for any spurious signal to arrive
 	if got := words(t, log); len(got) > 0 {
 		t.Errorf("got %q, want no signal", got)
 	}
 	want := []string{}
 	for _, s := range []struct {
 		number syscall.Signal
-		name   string // as the command is told it; empty if it is not
+		name   string // the name that the command logs, or "" if it must not get the signal
 	}{
 		{syscall.SIGURG, ""},
 		{syscall.SIGPIPE, ""},

@@ -126,7 +126,8 @@ func excludeEachOther(t *testing.T, backend driver.Backend, url string) {
 	}
 }
 
-// takeFirstLock takes a lock in a new store. That can take longer than the program waits for a first answer.
+// takeFirstLock takes the first lock in a new store, which can take longer than the CLI waits for a
+// first response.
 func takeFirstLock(t *testing.T, url string, opener storeurl.Opener) {
 	t.Helper()
 	backend, err := storeurl.Open(url, opener)
@@ -148,7 +149,7 @@ func TestRequireQuorumCountsTheReplicasOfTheBucket(t *testing.T) {
 	t.Parallel()
 	for servers, want := range map[int]int{1: exitConfig, 3: 0} {
 		url := "nats://" + testserver.StartNATS(t, servers)[0].Addr + "?replicas="
-		takeFirstLock(t, url+strconv.Itoa(servers), nats.Opener()) // makes the bucket
+		takeFirstLock(t, url+strconv.Itoa(servers), nats.Opener()) // creates the bucket
 		if code, out := ask(t, url+"3", "run", "--require", "quorum", "job", "--", "true"); code != want {
 			t.Errorf("%d replicas: got %d, want %d: %s", servers, code, want, out)
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// paste runs the first group of pattern in message with bash, and returns what that prints.
-// The environment names an empty store, so the command must name its own.
+// paste extracts a command from message with the first group of pattern, runs it in bash, and returns
+// its output. PAWL_URL names an empty store, so the command must specify its own.
 func paste(t *testing.T, message, pattern string) string {
 	t.Helper()
 	found := regexp.MustCompile("(?m)" + pattern).FindStringSubmatch(message)
@@ -30,7 +30,7 @@ func paste(t *testing.T, message, pattern string) string {
 	return string(out)
 }
 
-// says returns all that pawl prints for args.
+// says runs pawl with args, and returns its combined output.
 func says(t *testing.T, args ...string) string {
 	t.Helper()
 	cmd := exec.Command("pawl", args...)

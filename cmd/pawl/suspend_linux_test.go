@@ -11,21 +11,20 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// state returns the state of a process, as /proc has it: T is stopped.
+// state returns a process's state letter from /proc, such as T for stopped.
 func state(pid string) string {
 	b, _ := os.ReadFile("/proc/" + pid + "/stat")
 	_, rest, _ := strings.Cut(string(b), ") ")
 	return rest[:min(1, len(rest))]
 }
 
-// ticker is a command that writes its number to $1/pid, and goes on writing to $1/ticks.
-// It has a child in its own session that does the same with $1/apart.
+// ticker is a command that writes its PID to $1/pid, and keeps appending to $1/ticks. It has a child
+// in a separate session that does the same with $1/pid2 and $1/apart.
 const ticker = `sh -c 'echo $$ >"$1/pid"
 	setsid sh -c '\''echo $$ >"$1/pid2"; while :; do echo x >>"$1/apart"; sleep 0.1; done'\'' sh "$1" &
 	while :; do echo x >>"$1/ticks"; sleep 0.1; done' sh `
 
-// At a Ctrl-Z everything that runs under the lock stops, and goes on
-// with the job, which has the lock still.
+// Ctrl-Z stops all processes under the lock. They resume with the job, which still holds the lock.
 func TestSuspendedJobGoesOnWithItsLock(t *testing.T) {
 	t.Parallel()
 	for _, group := range []string{"same", "new"} {
@@ -41,8 +40,9 @@ func TestSuspendedJobGoesOnWithItsLock(t *testing.T) {
 		c.see("pawl: suspended; the lock is yours until ")
 		c.see("Stopped")
 		for _, p := range []string{pid, pid2} {
-			// D waits for a child that it has just started, which is stopped. On a
-			// busy machine a process is told, and runs no more, but is not yet T.
+			// State D means that the process waits for a child that it has just started, and that is
+			// stopped. Poll, because on a busy machine a signalled process runs no more, but may not be
+			// in state T yet.
 			polltest.Until(t, "the stop of process "+p, func() bool { return state(p) == "T" || state(p) == "D" })
 		}
 		ticks, apart := len(words(t, filepath.Join(dir, "ticks"))), len(words(t, filepath.Join(dir, "apart")))
@@ -60,8 +60,8 @@ func TestSuspendedJobGoesOnWithItsLock(t *testing.T) {
 	}
 }
 
-// Who goes on after the end of the lease has lost the lock, and runs
-// no further.
+// A job that is resumed after its lease has expired has lost the lock, and its command must not run
+// again.
 func TestJobSuspendedForTooLongIsKilled(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -89,8 +89,8 @@ func TestJobSuspendedForTooLongIsKilled(t *testing.T) {
 	c.see("again: 79")
 }
 
-// A command that stops itself, as a shell does at its suspend, gives the
-// terminal back to the shell around, and goes on when that says so.
+// A command that stops itself, like a shell with suspend, returns the terminal to the outer shell, and
+// continues after fg.
 func TestCommandThatStopsItselfGivesTheTerminalBack(t *testing.T) {
 	t.Parallel()
 	c := startTerminal(t, "bash", "--norc", "-i")
@@ -110,8 +110,8 @@ func TestCommandThatStopsItselfGivesTheTerminalBack(t *testing.T) {
 	c.see("code 5")
 }
 
-// Where no shell would continue it, as after ssh -t, a Ctrl-Z stops neither
-// the command nor the wrapper.
+// If there is no shell that could continue the job, as with ssh -t, Ctrl-Z stops neither the command
+// nor pawl.
 func TestCtrlZWithoutAShellIsNothing(t *testing.T) {
 	t.Parallel()
 	c := startTerminal(t, "pawl", "run", "k", "--", "sh", "-c", `echo ready; read a; sleep 0.5; echo "got $a"; exit 3`)
@@ -128,8 +128,8 @@ func TestCtrlZWithoutAShellIsNothing(t *testing.T) {
 	}
 }
 
-// A wrapper that was stopped without a word can do nothing until it
-// goes on; then it is the first thing that it does.
+// pawl run can't react to SIGSTOP. If its lease expires in that time, it must kill the command as soon
+// as it is continued.
 func TestStoppedWrapperKillsItsCommandWhenItGoesOn(t *testing.T) {
 	t.Parallel()
 	url, name := fileURL(t), filepath.Join(t.TempDir(), "pid")
@@ -151,7 +151,7 @@ func TestStoppedWrapperKillsItsCommandWhenItGoesOn(t *testing.T) {
 	}
 }
 
-// A command that is stopped leaves the terminal as it has found it.
+// After pawl has killed a command, it restores the terminal's settings.
 func TestTerminalIsRestoredAfterKill(t *testing.T) {
 	t.Parallel()
 	for _, ignored := range []string{"", "TERM"} {
@@ -163,8 +163,8 @@ func TestTerminalIsRestoredAfterKill(t *testing.T) {
 	}
 }
 
-// A job in the background whose command is killed leaves the terminal to the
-// shell, which would exit without it.
+// If a background job's command is killed, pawl must not take the terminal from the shell, which would
+// exit without it.
 func TestJobInTheBackgroundLeavesTheTerminalAlone(t *testing.T) {
 	t.Parallel()
 	c := startTerminal(t, "bash", "--norc", "-i")
@@ -186,8 +186,8 @@ func TestJobInTheBackgroundLeavesTheTerminalAlone(t *testing.T) {
 	c.see("still-42")
 }
 
-// A command that leaves our process group is not sent what is
-// typed; Ctrl-C is passed on to it.
+// A command that leaves pawl's process group gets no signals from the terminal, so pawl forwards
+// Ctrl-C to it.
 func TestInterruptReachesACommandInAGroupOfItsOwn(t *testing.T) {
 	t.Parallel()
 	c := startTerminal(t, "pawl", "run", "k", "--", "apart")
@@ -199,8 +199,8 @@ func TestInterruptReachesACommandInAGroupOfItsOwn(t *testing.T) {
 	}
 }
 
-// As process 1, which its own signals do not kill, the wrapper
-// ends with the code that a shell would have.
+// PID 1 can't kill itself with a signal, so pawl run exits with the code that a shell would report
+// instead.
 func TestWrapperCanBeProcessOne(t *testing.T) {
 	t.Parallel()
 	if !hasNamespaces() {

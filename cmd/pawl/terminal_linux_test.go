@@ -19,7 +19,7 @@ import (
 type terminal struct {
 	t      *testing.T
 	cmd    *exec.Cmd
-	url    string // of its store
+	url    string // the URL of its store
 	master *os.File
 	screen *testserver.Output
 	ended  chan struct{}
@@ -58,7 +58,7 @@ func startTerminal(t *testing.T, name string, args ...string) *terminal {
 			n, err := master.Read(b)
 			_, _ = c.screen.Write(b[:n])
 			if err != nil {
-				return // closed, or nobody has the other end any more
+				return // the master is closed, or no process has the slave open
 			}
 		}
 	}()
@@ -99,9 +99,8 @@ func (c *terminal) wait() syscall.WaitStatus {
 	return c.cmd.ProcessState.Sys().(syscall.WaitStatus)
 }
 
-// One Ctrl-C reaches the command
-// once, and ends the shell script around it, which sees that its command died of
-// it.
+// One Ctrl-C reaches the command exactly once. It also stops the enclosing shell script, which must
+// see that pawl died of SIGINT.
 func TestInterruptIsSeenOnceAndByTheScriptAround(t *testing.T) {
 	t.Parallel()
 	c := startTerminal(t, "bash", "-c", `for i in 1 2 3; do
@@ -121,8 +120,8 @@ func TestInterruptIsSeenOnceAndByTheScriptAround(t *testing.T) {
 	}
 }
 
-// Each press of Ctrl-C reaches the command once, and so does each INT that another process
-// sends to pawl alone. USR1 comes after what was passed on before it.
+// Each Ctrl-C reaches the command once, and so does each INT that another process sends only to pawl.
+// USR1 serves as a barrier: it arrives after any signal that was forwarded before it.
 func TestEachInterruptReachesTheCommandOnce(t *testing.T) {
 	t.Parallel()
 	c := startTerminal(t, "pawl", "run", "k", "--", "signals")
@@ -141,15 +140,14 @@ func TestEachInterruptReachesTheCommandOnce(t *testing.T) {
 			polltest.Until(t, "USR1", func() bool { return strings.Count(c.screen.String(), "user") == strings.Count(want, "user") })
 		}
 	}
-	// Ctrl-C discards output that is on its way, such as the end of the line before.
+	// Ignore line breaks, because Ctrl-C discards pending output, such as the end of the previous line.
 	got := strings.Join(strings.Fields(strings.ReplaceAll(c.screen.String(), "^C", " ")), " ")
 	if got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-// A command in the background of a terminal would be
-// stopped when it reads.
+// The command must be in the terminal's foreground, or reading from the terminal would stop it.
 func TestCommandMayUseTheTerminal(t *testing.T) {
 	t.Parallel()
 	c := startTerminal(t, "pawl", "run", "k", "--", "sh", "-c", `echo ready; read a </dev/tty; stty sane; echo "got $a"; exit 3`)
@@ -161,7 +159,7 @@ func TestCommandMayUseTheTerminal(t *testing.T) {
 	}
 }
 
-// A pager behind the command reads keys while the command runs.
+// A pager later in the pipeline can read keys while the command runs.
 func TestPipelineMayUseTheTerminal(t *testing.T) {
 	t.Parallel()
 	c := startTerminal(t, "bash", "-c", `pawl run k -- sh -c 'echo ready; until test -e read; do sleep 0.05; done' |
@@ -204,11 +202,11 @@ func TestShellUnderALockHasJobControl(t *testing.T) {
 	t.Parallel()
 	c := startTerminal(t, "pawl", "run", "k", "--", "bash", "--norc", "-i")
 	c.see("prompt>")
-	// Before the shell's child has become another program an interrupt can leave
-	// the terminal to it.
+	// Wait until the shell's child has called exec. An earlier interrupt can leave the terminal with
+	// that child.
 	c.enter("apart\n")
 	c.see("ready")
-	c.enter("\x03") // only once: at its prompt the shell would discard a part of the next line
+	c.enter("\x03") // only once, because at its prompt the shell would discard part of the next line
 	c.see("got interrupt")
 	polltest.Until(t, "the second prompt", func() bool { return strings.Count(c.screen.String(), "prompt>") > 1 })
 	c.enter("exit 6\n")
@@ -220,7 +218,7 @@ func TestShellUnderALockHasJobControl(t *testing.T) {
 	}
 }
 
-// It takes no other word.
+// The confirmation accepts only the lock's name.
 func TestForcingAsksForTheName(t *testing.T) {
 	t.Parallel()
 	const script = `pawl acquire k >handle; id=$(pawl show k | sed -n "s/.* id: //p"); pawl force-release k --id "$id"; echo "code $?"`

@@ -15,7 +15,7 @@ import (
 	"github.com/pawlock/pawl/zookeeper"
 )
 
-// warmZooKeeper returns the address of the shared server, once that has granted a lock.
+// warmZooKeeper returns the shared server's address, after that server has granted a first lock.
 func warmZooKeeper(t *testing.T) string {
 	t.Helper()
 	addr := testserver.SharedZooKeeper(t).Addr
@@ -23,8 +23,8 @@ func warmZooKeeper(t *testing.T) string {
 	return addr
 }
 
-// The session of a command that has ended is nobody's: its claims go on by their
-// TTL, and can be renewed and released by others.
+// A pawl command that exits leaves its session open. Its claims last for their TTL, and other
+// processes can renew and release them.
 func TestCommandsOnZooKeeper(t *testing.T) {
 	t.Parallel()
 	addr := warmZooKeeper(t)
@@ -38,7 +38,7 @@ func TestCommandsOnZooKeeper(t *testing.T) {
 			env.Setenv("GUARDED", "zk://locker:secret@"+addr+"/guarded?tick=100ms")
 			env.Setenv("NO_USER", "zk://"+addr+"/guarded?tick=100ms")
 			env.Setenv("WRONG", "zk://locker:wrong@"+addr+"/guarded?tick=100ms")
-			// A frozen server takes connections, and never answers.
+			// A frozen server accepts connections, but never responds.
 			frozen, third := testserver.StartProxy(t, addr), testserver.StartProxy(t, addr)
 			frozen.Blackhole()
 			env.Setenv("FROZEN", "zk://"+frozen.Addr+","+addr+","+third.Addr+"/frozen?tick=100ms")
@@ -48,7 +48,7 @@ func TestCommandsOnZooKeeper(t *testing.T) {
 	testscript.Run(t, scripts)
 }
 
-// With TLS 1.3 the server refuses a client only after the handshake.
+// With TLS 1.3, the server rejects a client only after the handshake.
 func TestZooKeeperWantsAClientCertificate(t *testing.T) {
 	t.Parallel()
 	certs := testserver.NewCertificates(t)

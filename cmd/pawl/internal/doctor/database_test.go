@@ -17,7 +17,7 @@ import (
 	"github.com/pawlock/pawl/sqlstore"
 )
 
-// An operator carries out what the doctor says.
+// An operator applies the doctor's advice to a database.
 type operator struct {
 	t  *testing.T
 	db *sql.DB
@@ -33,7 +33,7 @@ func operate(t *testing.T, driver, source string) operator {
 	return operator{t, db}
 }
 
-// run runs statements with ", then " between them, as the doctor writes them.
+// run executes SQL statements that are separated by ", then ", as in the doctor's advice.
 func (o operator) run(do string) {
 	o.t.Helper()
 	for statement := range strings.SplitSeq(do, ", then ") {
@@ -63,7 +63,7 @@ func (o operator) createTables(d sqlstore.Dialect) {
 
 func TestPostgres(t *testing.T) {
 	t.Parallel()
-	addr := testserver.StartPostgres(t).Addr // which has fsync=off
+	addr := testserver.StartPostgres(t).Addr // test servers have fsync=off
 	url := "postgres://postgres@" + addr + "/postgres"
 	o := operate(t, "pgx", url+"?sslmode=disable")
 	if do := expect(t, examine(t, url), "SQL-TABLES", doctor.Fail); !strings.Contains(do, "pawl sql --dialect postgres | ") {
@@ -141,8 +141,7 @@ func TestPostgres(t *testing.T) {
 	soon(t, url, "SQL-ROLE", doctor.Fail)
 }
 
-// followPostgres reads the log of the server at addr as a replica does, until leave is
-// called.
+// followPostgres streams the WAL of the server at addr like a replica, until leave is called.
 func followPostgres(t *testing.T, addr string) (leave func()) {
 	t.Helper()
 	conn, err := pgconn.Connect(t.Context(), "postgres://postgres@"+addr+"/postgres?sslmode=disable&replication=true")
@@ -183,7 +182,7 @@ func TestMariaDB(t *testing.T) {
 	for _, id := range []string{"SQL-TABLES", "SQL-ROLE", "SQL-CONNECTIONS", "SQL-CLOCK", "PROBE"} {
 		expect(t, r, id, doctor.Pass)
 	}
-	o.run(expect(t, r, "SQL-FLUSH", doctor.Warn)) // the log of InnoDB
+	o.run(expect(t, r, "SQL-FLUSH", doctor.Warn)) // InnoDB's log
 	r = examine(t, url)
 	o.run(expect(t, r, "SQL-FLUSH", doctor.Warn)) // the binary log
 	if r.Promises.Durable.Answer != doctor.No {

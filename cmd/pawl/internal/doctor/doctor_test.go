@@ -18,7 +18,7 @@ import (
 // The result of a faster exam is final.
 const slowExam = 250 * time.Millisecond
 
-// examine examines the store at url for locks of 30 s, or as change has it.
+// examine runs the doctor on the store at url. The TTL is 30 s, unless change modifies the options.
 func examine(t *testing.T, url string, change ...func(*doctor.Options)) *doctor.Report {
 	t.Helper()
 	o := doctor.Options{TTL: 30 * time.Second}
@@ -64,7 +64,7 @@ func ttl(d time.Duration) func(*doctor.Options) {
 	return func(o *doctor.Options) { o.TTL = d }
 }
 
-// of returns the worst finding of a check, that of the zero value if there is none.
+// of returns the worst finding of the check id, or the zero value if there is none.
 func of(r *doctor.Report, id string) doctor.Finding {
 	var worst doctor.Finding
 	rank := map[doctor.Status]int{doctor.Pass: 1, doctor.Unknown: 2, doctor.Warn: 3, doctor.Fail: 4}
@@ -76,7 +76,7 @@ func of(r *doctor.Report, id string) doctor.Finding {
 	return worst
 }
 
-// expect compares the outcome of a check, and returns what is to be done.
+// expect checks the status of the check id, and returns its advice.
 func expect(t *testing.T, r *doctor.Report, id string, want doctor.Status) (do string) {
 	t.Helper()
 	f := of(r, id)
@@ -117,7 +117,7 @@ func probeFails(t *testing.T, url, words string) {
 	})
 }
 
-// exclusion returns what the table says of exclusion if fault strikes.
+// exclusion returns whether the report guarantees mutual exclusion under fault.
 func exclusion(r *doctor.Report, fault doctor.Fault) doctor.Answer {
 	for _, g := range r.Guarantees {
 		if g.Fault == fault {
@@ -127,7 +127,7 @@ func exclusion(r *doctor.Report, fault doctor.Fault) doctor.Answer {
 	return ""
 }
 
-// run carries out what a finding says is to be done, as redis-cli would.
+// run executes a finding's advice as a Redis command, as redis-cli would.
 func run(t *testing.T, s *testserver.Redis, do string) {
 	t.Helper()
 	var words []any

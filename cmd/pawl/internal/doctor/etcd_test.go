@@ -49,8 +49,8 @@ func TestEtcd(t *testing.T) {
 	verdict(t, "etcd://"+addrs[0], "ETCD-VERSION", doctor.Unknown, "exclusive", doctor.Unsure)
 }
 
-// An installed etcd may be one whose leases don't outlast a change of the leader, and
-// here it has slow elections, and users.
+// This etcd has slow elections, and later requires authentication. The installed version may also be
+// one whose leases don't survive a leader change.
 func TestEtcdThatIsNotInOrder(t *testing.T) {
 	t.Parallel()
 	m := testserver.StartEtcd(t, testserver.EtcdOptions{Args: []string{"--heartbeat-interval", "1000", "--election-timeout", "5000"}})[0]

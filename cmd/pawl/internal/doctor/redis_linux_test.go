@@ -13,10 +13,10 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A server answers, has no setting that is wrong, and refuses all locks, since there is no
-// room for the file that has each grant.
+// The server responds and is configured correctly, but rejects all locks, because it has no space for
+// its append-only file.
 func TestAServerWhoseDiskIsFull(t *testing.T) {
-	signal.Ignore(unix.SIGXFSZ) // the server inherits it, and gets an error instead, as on a full disk
+	signal.Ignore(unix.SIGXFSZ) // the server inherits this, so its write fails as on a full disk
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "everysec"}})
 	signal.Reset(unix.SIGXFSZ)
 	url := "redis://" + s.Addr
@@ -29,7 +29,7 @@ func TestAServerWhoseDiskIsFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	polltest.Until(t, "the server has failed to write", func() bool {
-		_, _ = s.Try("SET", "something", "x") // refused in the end
+		_, _ = s.Try("SET", "something", "x") // eventually rejected
 		return infoField(s, "persistence", "aof_last_write_status") == "err"
 	})
 	if f := of(examine(t, url), "REDIS-WRITES"); f.Status != doctor.Fail || !strings.Contains(f.What, "MISCONF") {

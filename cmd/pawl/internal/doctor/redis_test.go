@@ -12,7 +12,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A bad setting is found, and what the doctor says is to be done about it mends it.
+// The doctor finds each bad setting, and its advice fixes the setting.
 func TestWhatIsToBeDoneMendsTheServer(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -28,7 +28,7 @@ func TestWhatIsToBeDoneMendsTheServer(t *testing.T) {
 		id     string
 		status doctor.Status
 		spoil  string
-		do     string // "" for any command that mends it
+		do     string // the expected advice, or "" for any command that fixes it
 	}{
 		{"REDIS-EVICTION", doctor.Fail, "CONFIG SET maxmemory-policy allkeys-lru", "CONFIG SET maxmemory-policy noeviction"},
 		{"REDIS-EVICTION", doctor.Fail, "CONFIG SET maxmemory-policy volatile-ttl maxmemory 1gb", "CONFIG SET maxmemory-policy noeviction"},
@@ -47,8 +47,8 @@ func TestWhatIsToBeDoneMendsTheServer(t *testing.T) {
 	}
 }
 
-// A server that was told to write to disk, and not started so, forgets all in a restart. It
-// can't be told from another, and so each is said to depend on it.
+// A server whose persistence was enabled only with CONFIG SET loses its data in a restart. The doctor
+// can't distinguish it from one that was started that way, so it always mentions that condition.
 func TestTheDiskIsWorthWhatTheConfigurationSays(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -64,7 +64,7 @@ func TestTheDiskIsWorthWhatTheConfigurationSays(t *testing.T) {
 	}
 }
 
-// A restart keeps a lock only with the right settings for the disk, or with a quarantine.
+// Exclusion survives a restart only with the right persistence settings, or with a quarantine.
 func TestExclusionAfterARestartTakesTheDiskOrAQuarantine(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -157,7 +157,7 @@ func TestSnapshotsThatFail(t *testing.T) {
 	expect(t, examine(t, url), "REDIS-RDB", doctor.Pass)
 }
 
-// The doctor finds what others have left, and leaves nothing itself.
+// The doctor finds keys and scripts that others have left, and leaves no lock behind itself.
 func TestKeysAndScriptsOfOthers(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -191,7 +191,7 @@ func TestKeysAndScriptsOfOthers(t *testing.T) {
 	}
 }
 
-// A server answers, says of no setting that it is wrong, and refuses all locks.
+// The server responds and reports no bad setting, but rejects all locks.
 func TestAServerThatRefusesWrites(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

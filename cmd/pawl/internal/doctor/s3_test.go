@@ -36,7 +36,7 @@ func TestS3(t *testing.T) {
 	expect(t, r, "S3-LIFECYCLE", doctor.Warn)
 }
 
-// serveS3 returns the URL of a store on a bucket in memory, with front before it.
+// serveS3 returns the URL of a store on an in-memory bucket. All requests go through front.
 func serveS3(t *testing.T, front func(w http.ResponseWriter, r *http.Request, bucket *s3test.Server)) string {
 	bucket := new(s3test.Server)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { front(w, r, bucket) }))
@@ -97,7 +97,8 @@ func TestS3ThatIgnoresACondition(t *testing.T) {
 	}
 }
 
-// The server waits until all eight writers are there, and compares each with what it had before.
+// The server waits until all eight writers have arrived, and then lets each pass as if it had checked
+// their conditions before any write.
 func TestS3ThatChecksFirstAndWritesLater(t *testing.T) {
 	t.Parallel()
 	for _, header := range []string{"If-Match", "If-None-Match"} {

@@ -44,7 +44,7 @@ func TestZooKeeper(t *testing.T) {
 		t.Errorf("a wrong password: got %q to be done, want it to be checked", do)
 	}
 
-	// Without the right a, the server hides the digest of each user.
+	// Without the admin permission, the server hides each user's digest.
 	raw, _, err := zk.Connect([]string{s.Addr}, time.Minute, zk.WithLogInfo(false))
 	if err != nil {
 		t.Fatal(err)
@@ -74,11 +74,11 @@ func TestZooKeeper(t *testing.T) {
 	}
 }
 
-// It is not parallel: three servers that elect have enough to do with each other.
+// This test is not parallel, because the election of three servers already loads the machine.
 func TestZooKeeperEnsemble(t *testing.T) {
 	var addrs []string
 	const noElectionAfterAFreeze = "syncLimit=600"
-	servers := testserver.StartZooKeeper(t, 3, noElectionAfterAFreeze, "localSessionsEnabled=true", "localSessionsUpgradingEnabled=true") // no other server knows a new session
+	servers := testserver.StartZooKeeper(t, 3, noElectionAfterAFreeze, "localSessionsEnabled=true", "localSessionsUpgradingEnabled=true") // a new session is known only to its own server
 	for _, s := range servers {
 		addrs = append(addrs, s.Addr)
 	}
@@ -91,7 +91,7 @@ func TestZooKeeperEnsemble(t *testing.T) {
 	verdict(t, "zk://"+addrs[0]+"?tick=100ms", "ZOOKEEPER-ENSEMBLE", doctor.Warn, "quorum", doctor.Yes)
 	for _, s := range servers {
 		if mode, err := s.Mode(); err == nil && mode == "follower" {
-			s.Stop() // it takes connections, and never answers
+			s.Stop() // it accepts connections, but never responds
 			defer s.Continue()
 			break
 		}

@@ -35,7 +35,7 @@ func read(t *testing.T, name string) string {
 	return string(text)
 }
 
-// Each guarantee names the scenarios that show it, and no others.
+// Each section of guarantees.md lists exactly the scenarios that demonstrate its guarantee.
 func TestDocsOfGuaranteesNameTheirScenarios(t *testing.T) {
 	want := map[string]string{}
 	for _, s := range lab.Scenarios() {
@@ -88,7 +88,6 @@ func TestTheReadmesNameScenariosThatShowTheirProblem(t *testing.T) {
 	}
 }
 
-// Whatever a document says to run can be run.
 func TestDocsRunScenariosThatExist(t *testing.T) {
 	files, err := filepath.Glob("../../../../docs/*/*.md")
 	if err != nil || len(files) == 0 {

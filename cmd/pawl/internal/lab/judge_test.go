@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// at is an event after which these clients believe that they hold, and the store says that
-// holder does.
+// at returns an event of the actor who. After it, the clients in believe ("A", "B" or "AB") believe
+// that they hold the lock, and the store names holder as its holder.
 func at(who string, kind Kind, believe, holder string, dead ...string) Event {
 	e := Event{Who: who, Kind: kind}
 	for _, name := range []string{"A", "B"} {

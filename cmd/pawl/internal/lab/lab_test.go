@@ -18,11 +18,11 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// asClient as the first argument makes the test binary a client of a scenario.
+// asClient, as the first argument, makes the test binary act as a scenario's client.
 const asClient = "client-of-a-scenario"
 
-// asLab as the first argument makes the test binary play a scenario, tell where its server
-// is, and wait there.
+// asLab, as the first argument, makes the test binary run a scenario, print its server's address, and
+// then wait.
 const asLab = "lab-that-waits"
 
 func waitInTheLab() {
@@ -47,7 +47,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// client is the command line of a client that can be stopped and killed.
+// client returns the command line of a client process, which a scenario can stop and kill.
 func client() []string { return []string{os.Args[0], asClient} }
 
 func TestScenariosGoAsPredicted(t *testing.T) {
@@ -141,8 +141,7 @@ func answers(addr string) bool {
 	return err == nil && c.Close() == nil
 }
 
-// A compiler works through other programs, which hold on to its output and have files of
-// their own.
+// A compiler starts subprocesses, which keep its output open, and create their own temporary files.
 func TestNothingIsLeftOfACompilerThatIsStopped(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the lab has no compiler to start here")
@@ -178,9 +177,8 @@ func TestNothingIsLeftOfACompilerThatIsStopped(t *testing.T) {
 	}
 }
 
-// The lab builds a library that sets the clock of a server, and the server loads it from
-// the folder for temporary files. If that is impossible, the scenario is skipped, and
-// does not fail.
+// The lab builds a library that shifts a server's clock, and the server loads it from the temporary
+// directory. If that is impossible, the scenario must be skipped instead of failing.
 func TestAClockThatCannotBeSetIsNoFailure(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the lab sets no clocks here")
@@ -195,7 +193,7 @@ func TestAClockThatCannotBeSetIsNoFailure(t *testing.T) {
 		t.Errorf("in %q: got\n%s", odd, text(t, r))
 	}
 
-	tools := t.TempDir() // with a compiler that makes what nobody loads
+	tools := t.TempDir() // for a fake compiler that produces no loadable library
 	if err := os.WriteFile(filepath.Join(tools, "cc"), []byte("#!/bin/sh\nexit 0\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}

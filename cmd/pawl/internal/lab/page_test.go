@@ -11,8 +11,7 @@ import (
 	"time"
 )
 
-// The page shows the answers of stores and servers as text, and loads nothing from the
-// network.
+// The page escapes the responses of stores and servers, and loads nothing from the network.
 func TestThePageStandsAloneAndCarriesNothingOut(t *testing.T) {
 	const evil = `<script>alert("x")</script><img src=http://example.com/x>`
 	all := []ActorState{{Name: evil, Role: Client, Believes: true}, {Name: "store", Role: Store, Holder: evil}, {Name: "account", Role: Resource, Value: evil}}

@@ -14,7 +14,7 @@ import (
 	"github.com/pawlock/pawl/sqlstore"
 )
 
-// A database says what it lacks. Of several servers only one takes writes.
+// Of the servers in the URL, only one accepts writes. The errors must say what the database lacks.
 func TestPostgresServers(t *testing.T) {
 	t.Parallel()
 	replica, primary := testserver.StartPostgres(t).Addr, testserver.StartPostgres(t).Addr
@@ -58,7 +58,7 @@ func TestSQLiteFiles(t *testing.T) {
 	if err := use(t, "sqlite://"+dir+"/missing/locks.db"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("no directory: got %v, want ErrNotExist", err)
 	}
-	// Several processes begin a file at once.
+	// Several clients create the same file concurrently.
 	target, err := open.Parse("sqlite://" + dir + "/locks.db")
 	if err != nil {
 		t.Fatal(err)

@@ -11,8 +11,8 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// TLS on one side alone is a mistake in the URL, which a client library does not tell from a
-// server that is down.
+// If only one side uses TLS, the URL is wrong. A client library can't distinguish that from a server
+// that is down.
 func TestALookTellsWhatIsWrongWithTheURL(t *testing.T) {
 	t.Parallel()
 	certs := testserver.NewCertificates(t)
@@ -46,7 +46,7 @@ func TestALookTellsWhatIsWrongWithTheURL(t *testing.T) {
 	} {
 		limit := time.Minute
 		if want == "" {
-			limit = time.Second // to find nothing can take all of it
+			limit = time.Second // finding nothing may take the whole limit
 		}
 		err := look(url, limit)
 		if want == "" && err != nil || want != "" && (!errors.Is(err, driver.ErrUnsupported) || !strings.Contains(err.Error(), want)) {

@@ -20,7 +20,7 @@ func TestEtcdClusters(t *testing.T) {
 	pair := "?ca=" + certs.CA + "&cert=" + certs.ClientCert + "&key=" + certs.ClientKey
 	for _, url := range []string{
 		"etcd://" + plain.Addr,
-		"etcd://127.0.0.1:1," + plain.Addr + "//some/prefix/", // one of them may be down
+		"etcd://127.0.0.1:1," + plain.Addr + "//some/prefix/", // one member may be down
 		"etcds://" + secure.Addr + pair,
 	} {
 		if err := use(t, url); err != nil {
@@ -29,7 +29,7 @@ func TestEtcdClusters(t *testing.T) {
 	}
 	for url, want := range map[string]string{
 		"etcds://" + secure.Addr:                            "authority",
-		"etcds://" + secure.Addr + "?ca=" + certs.CA:        "", // which of them tells differs
+		"etcds://" + secure.Addr + "?ca=" + certs.CA:        "", // no client certificate; the error message varies
 		"etcds://" + plain.Addr + "?ca=" + certs.CA:         "handshake",
 		"etcd://locker:@" + plain.Addr:                      "PAWL_PASSWORD",
 		"etcd://:MARKER@" + plain.Addr:                      "requires a user name",
@@ -40,8 +40,8 @@ func TestEtcdClusters(t *testing.T) {
 		}
 	}
 
-	// With users: one that may write below a prefix and nowhere else.
-	server := testserver.StartEtcd(t, testserver.EtcdOptions{Args: []string{"--bcrypt-cost", "4"}})[0] // a login has only seconds
+	// With authentication, and a user who may write only under one prefix.
+	server := testserver.StartEtcd(t, testserver.EtcdOptions{Args: []string{"--bcrypt-cost", "4"}})[0] // cheap hashes, because a login times out after seconds
 	etcdctl := func(args ...string) {
 		cmd := exec.Command(testserver.EtcdProgram(t, "etcdctl", false), append([]string{"--endpoints", server.Addr, "--command-timeout", "60s", "--dial-timeout", "60s"}, args...)...)
 		cmd.Env = append(os.Environ(), "ETCDCTL_API=3")

@@ -100,7 +100,7 @@ func TestANameWithACommaKeepsItsMeaning(t *testing.T) {
 		{"redis+sentinel://a/x,y", "x,y", "redis+sentinel://a:26379/x,y/0"},
 		{"redis://a?prefix=x,y:", "x,y:", "redis://a:6379/0?prefix=x,y:"},
 		{"redis://a?password=x,b:6379", "", "redis://a:6379/0"},
-		// With %2C any name can be written, and its text is read back.
+		// Percent-encoding can express any name, and the canonical URL parses to the same name.
 		{"etcd://a/app%2Cb/app", "app,b/app", "etcd://a:2379/app%2Cb/app"},
 		{"zk://a/app%3Bb:2181", "/app;b:2181", "zk://a:2181/app%3Bb:2181"},
 		{"redis://a?prefix=x%2Cb:6379", "x,b:6379", "redis://a:6379/0?prefix=x%2Cb:6379"},

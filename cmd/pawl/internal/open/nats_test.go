@@ -20,7 +20,7 @@ func TestNATSServers(t *testing.T) {
 	server := testserver.SharedNATS(t)
 	for _, url := range []string{
 		"nats://" + server.Addr,
-		"nats://127.0.0.1:1," + server.Addr + "?replicas=1", // one of them may be down
+		"nats://127.0.0.1:1," + server.Addr + "?replicas=1", // one server may be down
 	} {
 		if err := use(t, url); err != nil {
 			t.Errorf("%s: %v", url, err)
@@ -38,7 +38,7 @@ func TestNATSServers(t *testing.T) {
 	}
 }
 
-// Each way in which NATS knows its users, and a wrong one.
+// Each authentication method of NATS is tested with valid and with invalid credentials.
 func TestNATSUsers(t *testing.T) {
 	t.Parallel()
 	certs := testserver.NewCertificates(t)
@@ -65,8 +65,8 @@ func TestNATSUsers(t *testing.T) {
 	}
 }
 
-// natsOperator writes the configuration of a server that knows its users by their
-// credentials, and two such files. The server knows the account of the first one alone.
+// natsOperator writes the configuration of a server that authenticates users by credentials files, and
+// two such files. The server knows only the account of the first one.
 func natsOperator(t *testing.T) (config, good, bad string) {
 	t.Helper()
 	must := func(err error) {

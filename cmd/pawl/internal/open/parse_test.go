@@ -115,7 +115,7 @@ type host struct {
 	Port int
 }
 
-// parts is what a URL means.
+// parts are the parsed components of a URL.
 type parts struct {
 	Scheme, Path, Master, User, Password, SentinelUser, SentinelPassword, Credentials string
 	Hosts                                                                             []host
@@ -245,9 +245,9 @@ func TestBadURLsAreRefusedWithoutShowingThem(t *testing.T) {
 	}
 }
 
-// FuzzNoPasswordIsEverShown puts a password into a URL whose other parts are
-// anything: it is in no error, and in no text of the URL. Only the user
-// information may hold it: what the fuzzer must not do is move it elsewhere.
+// FuzzNoPasswordIsEverShown puts a password into a URL whose other parts are arbitrary. The password
+// must not appear in any error, or in the URL's String. It must stay in the user information, so
+// inputs that would move it elsewhere are skipped.
 func FuzzNoPasswordIsEverShown(f *testing.F) {
 	const marker = "MARKER"
 	for _, scheme := range []string{"redis", "rediss", "redis+unix", "unix", "file", "mem", "http", "",
@@ -292,7 +292,7 @@ func FuzzNoPasswordIsEverShown(f *testing.F) {
 	})
 }
 
-// FuzzNoParameterIsEverShown does the same for a password among the parameters.
+// FuzzNoParameterIsEverShown is like FuzzNoPasswordIsEverShown, for a password in a query parameter.
 func FuzzNoParameterIsEverShown(f *testing.F) {
 	const marker = "MARKER"
 	f.Add("redis+sentinel", "s1,s2/m", "", "")

@@ -107,7 +107,7 @@ func TestLargeFilesAreRefused(t *testing.T) {
 func TestMySQLKeepsItsModeOfTLS(t *testing.T) {
 	t.Parallel()
 	certs, others := testserver.NewCertificates(t), testserver.NewCertificates(t)
-	// Under root the server runs as another user.
+	// If the test runs as root, the server runs as another user, who must be able to read these files.
 	if err := errors.Join(os.Chmod(filepath.Dir(certs.ServerKey), 0o755), os.Chmod(certs.ServerKey, 0o644), os.Chmod(certs.ServerCert, 0o644)); err != nil {
 		t.Fatal(err)
 	}

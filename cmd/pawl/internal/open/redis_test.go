@@ -63,7 +63,7 @@ func TestTLSServers(t *testing.T) {
 	}
 }
 
-// A tardy connection writes so late that a server's refusal of the handshake comes first.
+// A tardy connection delays its writes, so that the server's rejection of the handshake arrives first.
 type tardy struct{ net.Conn }
 
 func (c tardy) Write(b []byte) (int, error) {
@@ -81,7 +81,7 @@ func TestSentinels(t *testing.T) {
 		Auth: []string{"user watcher on >p2 +@all ~* &*", "user default on nopass +@all ~* &*"},
 	})
 	query := "?ca=" + certs.CA + "&cert=" + certs.ClientCert + "&key=" + certs.ClientKey
-	servers := "127.0.0.1:1," + s.Addrs()[0] // one of them may be down
+	servers := "127.0.0.1:1," + s.Addrs()[0] // one sentinel may be down
 	for _, url := range []string{
 		"rediss+sentinel://" + servers + "/" + s.Name + query,
 		"rediss+sentinel://locker:p1@" + servers + "/" + s.Name + "/2" + query + "&sentinel_username=watcher&sentinel_password=p2",
@@ -165,7 +165,7 @@ func TestAQuorumOfServers(t *testing.T) {
 		t.Errorf("other servers than before: got %v, want that the configuration is another", err)
 	}
 	for i := range 2 {
-		c := servers[i].Client() // which forget the configuration
+		c := servers[i].Client() // make these servers forget the quorum's configuration
 		for _, command := range [][]any{{"AUTH", fmt.Sprint("p", i)}, {"DEL", "pawl.quorum:lock:"}} {
 			if _, err := c.Do(t.Context(), command...); err != nil {
 				t.Fatal(err)
@@ -173,7 +173,8 @@ func TestAQuorumOfServers(t *testing.T) {
 		}
 	}
 	same := "localhost" + strings.TrimPrefix(hosts[0], "127.0.0.1")
-	// The third node is down, so both names must answer. With a majority, Open would not wait for the last.
+	// Kill the third node, so that both names must respond. With a majority of other responses, Open
+	// would not wait for the last one.
 	servers[2].Kill()
 	if err := refusedQuorum(t, "redlock://"+hosts[0]+","+same+","+hosts[2], func(target *storeurl.URL) {
 		for _, n := range target.Servers() {
@@ -238,7 +239,7 @@ func TestThePasswordIsReadForEachConnection(t *testing.T) {
 	}
 	s.Do("CLIENT", "KILL", "USER", "locker", "SKIPME", "yes")
 	var refused error
-	for range 10 { // the first ones find their connections closed
+	for range 10 { // the first attempts fail on closed connections
 		if _, refused = b.Renew(t.Context(), c); refused == nil || errors.Is(refused, driver.ErrRefused) || errors.Is(refused, driver.ErrLost) {
 			break
 		}

@@ -71,7 +71,8 @@ func BenchmarkReleasedKeys(b *testing.B) {
 	}
 }
 
-// measuredStore starts a server, and returns its URL and a way to ask for its bytes.
+// measuredStore starts a server. It returns the URL, and a function that reports the store's size in
+// bytes.
 func measuredStore(b *testing.B, store string) (url string, size func() int64) {
 	switch store {
 	case "postgres":
@@ -88,7 +89,7 @@ func measuredStore(b *testing.B, store string) (url string, size func() int64) {
 			defer conn.Close()
 			return int64(sure(sure(jetstream.New(conn)).Stream(b.Context(), "KV_pawl")).CachedInfo().State.Bytes)
 		}
-	case "zookeeper": // the server of tests begins to delete at once, so this is less than a node for each key
+	case "zookeeper": // the test server starts deleting unused nodes immediately, so there is less than one per key
 		addr := testserver.StartZooKeeper(b, 1)[0].Addr
 		return "zk://" + addr, func() int64 {
 			conn := sure(net.Dial("tcp", addr))

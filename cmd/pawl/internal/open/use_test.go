@@ -14,8 +14,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// use opens raw and takes a lock, and does so again over a wire that can be made to
-// fail.
+// use opens the URL raw and takes a lock. It then does so again through connections that can inject
+// faults.
 func use(t *testing.T, raw string, change ...func(*storeurl.URL)) error {
 	t.Helper()
 	target, err := open.Parse(raw)
@@ -48,8 +48,8 @@ func use(t *testing.T, raw string, change ...func(*storeurl.URL)) error {
 	return err
 }
 
-// take takes a lock twice over: with a hand-over, so that calls have to come through
-// as well.
+// take acquires a lock twice. The second claim waits for the first, which also tests that the waiter
+// is woken.
 func take(t *testing.T, target *storeurl.URL) error {
 	t.Helper()
 	b, err := target.Open()
@@ -66,7 +66,7 @@ func take(t *testing.T, target *storeurl.URL) error {
 		return err
 	}
 	second.Queue = b.Traits().Fair
-	time.AfterFunc(50*time.Millisecond, func() { b.Release(t.Context(), first) }) // or it ends with its TTL
+	time.AfterFunc(50*time.Millisecond, func() { b.Release(t.Context(), first) }) // if this fails, the claim expires with its TTL
 	err = answer(t, func(ctx context.Context) (err error) {
 		for {
 			second.Grant, err = b.Acquire(ctx, second)
@@ -89,15 +89,16 @@ func take(t *testing.T, target *storeurl.URL) error {
 	return answer(t, func(ctx context.Context) error {
 		err := b.Release(ctx, second)
 		if sent++; sent > 1 && errors.Is(err, driver.ErrLost) {
-			return nil // the one before has arrived
+			return nil // an earlier attempt has released it
 		}
 		return err
 	})
 }
 
-// answer returns what the server says to a request. A backend gives up on a silent server after
-// its own timeout, and leaves it to the core to ask again. Not each library calls that a deadline,
-// so another slow failure gets three more tries. A refusal for good counts at once.
+// answer returns the result of request, retrying timeouts. A backend gives up on an unresponsive
+// server after its own timeout, and leaves retrying to the core. Not every library reports that as a
+// deadline error, so any other slow failure is retried up to three times. A permanent error is
+// returned immediately.
 func answer(t *testing.T, request func(context.Context) error) (err error) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

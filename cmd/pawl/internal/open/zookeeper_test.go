@@ -17,7 +17,7 @@ func TestEnsembles(t *testing.T) {
 	server := testserver.SharedZooKeeper(t)
 	for _, url := range []string{
 		"zk://" + server.Addr,
-		"zk://127.0.0.1:1," + server.Addr + "/some/root", // one of them may be down
+		"zk://127.0.0.1:1," + server.Addr + "/some/root", // one server may be down
 		"zk://locker:p%40@" + server.Addr + "/guarded?session=20s&tick=100ms",
 	} {
 		if err := use(t, url); err != nil {
@@ -31,7 +31,7 @@ func TestEnsembles(t *testing.T) {
 	if err := open.DiagnoseConnection(t.Context(), target, time.Minute); !errors.Is(err, driver.ErrUnsupported) {
 		t.Errorf("a look at a server without TLS: got %v, want ErrUnsupported", err)
 	}
-	for _, root := range []string{"/guarded", "/guarded/new"} { // it may not read a node, or make one
+	for _, root := range []string{"/guarded", "/guarded/new"} { // the user can neither read an existing node nor create one
 		err = use(t, "zk://locker:MARKER@"+server.Addr+root)
 		if !errors.Is(err, driver.ErrRefused) || strings.Contains(err.Error(), "MARKER") {
 			t.Errorf("a wrong password for %s: got %v, want ErrRefused, without the password", root, err)

@@ -9,7 +9,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// A store runs its login plugin again while the command runs.
+// A store may rerun its credential plugin while the command runs. The tree must not reap that child.
 func TestAChildOfExecKeepsItsStatus(t *testing.T) {
 	tree := start(t, true, "sleep 1000")
 	plugin := exec.Command("true")
@@ -45,7 +45,8 @@ func TestAChildOfExecIsNoPartOfTheTree(t *testing.T) {
 	}
 }
 
-// Stop has a pidfd too, for each signal that it sends.
+// pawl recognizes the children of os/exec by their pidfds. Stop also opens a pidfd for each signal,
+// which must not make a process look like one of those.
 func TestAProcessThatGetsASignalStaysInTheTree(t *testing.T) {
 	tree := start(t, true, "sleep 1000 & exit 0")
 	tree.Exit()

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Lines that nobody reads are left out at the end, and their numbers say so to
-// nobody: those that are read have no gap.
+// If the reader falls far behind, the newest events are dropped. The events that it does read have no
+// gap in their sequence numbers.
 func TestEventsOfAReaderWhoIsFarBehind(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -20,8 +20,8 @@ func TestEventsOfAReaderWhoIsFarBehind(t *testing.T) {
 	for range many {
 		e.emit(event{Event: "renewed"})
 	}
-	e.Close(time.Millisecond)        // returns though nobody reads
-	e.emit(event{Event: "released"}) // comes to nothing
+	e.Close(time.Millisecond)        // returns although nobody reads
+	e.emit(event{Event: "released"}) // is dropped
 	go func() {
 		<-e.ended
 		w.Close()

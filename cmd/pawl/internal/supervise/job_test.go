@@ -16,7 +16,7 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// slowBackend returns a store that answers late.
+// slowBackend returns a store that delays its responses to acquires and renewals.
 func slowBackend(acquire, renew time.Duration) driver.Backend {
 	b := &backendtest.Faulty{Backend: memory.New(nil), After: backendtest.Sleep(acquire, backendtest.Acquire)}
 	return &backendtest.Faulty{Backend: b, After: backendtest.Sleep(renew, backendtest.Renew)}
@@ -44,8 +44,8 @@ func TestALeaseThatExpiresBeforeTheCommandStartsAdvisesALongerTTL(t *testing.T) 
 	}
 }
 
-// A grant that comes so late that the command would be stopped at once is
-// renewed before the command starts, and given up if that is as slow.
+// If a grant arrives so late that the command would be stopped immediately, the lease is renewed
+// before the command starts. If the renewal is just as slow, the lock is released.
 func TestSlowGrantIsRenewedBeforeTheCommandStarts(t *testing.T) {
 	const (
 		ttl       = 12 * time.Second
@@ -93,7 +93,8 @@ func TestSlowGrantIsRenewedBeforeTheCommandStarts(t *testing.T) {
 	}
 }
 
-// The command is stopped as long before the end in the store as with quick answers, and no longer.
+// Slow responses must not stop the command. TERM must still come as long before the lease expires in
+// the store as it does with fast responses.
 func TestSlowAnswersDoNotStopTheCommand(t *testing.T) {
 	const ttl = 3 * time.Second
 	for _, slow := range []time.Duration{0, 300 * time.Millisecond, 600 * time.Millisecond} {
@@ -107,7 +108,7 @@ func TestSlowAnswersDoNotStopTheCommand(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer time.Sleep(slow) // for a renewal under way
+			defer time.Sleep(slow) // let a renewal in flight finish
 			defer client.Close()
 			lease, err := client.Mutex("k").Acquire(t.Context())
 			if err != nil {
@@ -126,8 +127,7 @@ func TestSlowAnswersDoNotStopTheCommand(t *testing.T) {
 	}
 }
 
-// A signal that came after the lock, and before the command, keeps the
-// command from being started.
+// If a stop signal arrives between the acquire and the command's start, the command is not started.
 func TestStopSignalBeforeTheStartReleases(t *testing.T) {
 	s := memory.New(nil)
 	j := Job{Printer: printer(t), Path: "/no/such/command", Argv: []string{"x"}}
@@ -153,11 +153,11 @@ func TestStopSignalBeforeTheStartReleases(t *testing.T) {
 	}
 }
 
-// Two renewals fit in before TERM would be sent, so that one that fails does
-// not stop a healthy command.
+// Two renewals fit in before TERM would be sent, so that a single failed renewal does not stop a
+// healthy command.
 func TestRenewalsComeBeforeTerm(t *testing.T) {
 	for _, test := range []struct {
-		ttl, killAfter time.Duration // 0: not chosen
+		ttl, killAfter time.Duration // a killAfter of 0 means that the flag is not set
 		want           Timing
 	}{
 		{30 * time.Second, 0, Timing{5 * time.Second, 500 * time.Millisecond, 10 * time.Second, time.Second}},

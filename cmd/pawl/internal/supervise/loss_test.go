@@ -18,7 +18,7 @@ import (
 
 // A signalledTree is a command whose last process exits at the first signal.
 type signalledTree struct {
-	processTree // for what no test calls
+	processTree // nil; supplies the methods that no test calls
 	exit        proc.Exit
 	exited      chan struct{} // closed when the command itself has exited
 	signalled   bool

@@ -15,7 +15,7 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// A careless release frees the key whoever holds it.
+// careless is a buggy backend whose Release frees the key, whoever holds it.
 type careless struct{ driver.Backend }
 
 func (b careless) Release(ctx context.Context, c driver.Claim) error {
@@ -31,13 +31,13 @@ func (b careless) Release(ctx context.Context, c driver.Claim) error {
 	return b.Backend.Release(ctx, c)
 }
 
-// A necromancer's renewal makes the lock anew if it has ended.
+// necromancer is a buggy backend whose Renew recreates a lock that has expired.
 type necromancer struct {
 	driver.Backend
 	ids *driver.Identity
 
 	mu    sync.Mutex
-	again map[string]driver.Claim // the replacement of a claim that had ended, by its ID; guarded by mu
+	again map[string]driver.Claim // by ID, the replacement of an expired claim; guarded by mu
 }
 
 func (b *necromancer) known(c driver.Claim) driver.Claim {
@@ -69,7 +69,7 @@ func (b *necromancer) Release(ctx context.Context, c driver.Claim) error {
 	return b.Backend.Release(ctx, b.known(c))
 }
 
-// An optimist counts from the answer, however late that comes.
+// optimist is a buggy backend that counts the TTL from the response, however late that arrives.
 type optimist struct{ driver.Backend }
 
 func (b optimist) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
@@ -86,16 +86,16 @@ func (b optimist) Renew(ctx context.Context, c driver.Claim) (driver.Grant, erro
 	return g, err
 }
 
-// A forgetful store has lost what a holder comes to renew. Nobody else gets it in time: that
-// is luck, or a quarantine.
+// forgetful is a backend that reports a claim as lost when its holder renews it. Nobody else gets the
+// lock early, which in a real store would be due to luck or a quarantine.
 type forgetful struct{ driver.Backend }
 
 func (b forgetful) Renew(context.Context, driver.Claim) (driver.Grant, error) {
 	return driver.Grant{}, &driver.LostError{Reason: "forgotten"}
 }
 
-// play verifies a store in a bubble, in which a minute takes no time. The planted fault
-// is between the clients and their wire, like a client library.
+// play runs the verification in a synctest bubble, where a minute takes no real time. plant injects a
+// bug between the clients and their connection, where a client library would be.
 func play(t *testing.T, seed uint64, plant func(driver.Backend) driver.Backend, change ...func(*Config)) (result *Result) {
 	synctest.Test(t, func(t *testing.T) {
 		store := memory.New(nil)
@@ -118,7 +118,7 @@ func play(t *testing.T, seed uint64, plant func(driver.Backend) driver.Backend, 
 	return result
 }
 
-// open is a backend that others use as well, and that one of them can't close.
+// open wraps a shared backend, so that one client can't close it for the others.
 type open struct{ driver.Backend }
 
 func (open) Close() error { return nil }
@@ -142,8 +142,8 @@ func TestMistakesOfABackendAreFound(t *testing.T) {
 	}
 }
 
-// A store that takes locks from their holders does not keep them, though no two clients
-// met. With a quarantine nobody can.
+// A store that loses held locks fails the verification, even if no two holders overlapped. With a
+// quarantine that is no violation, because holders can't overlap.
 func TestAStoreThatForgetsIsNotSound(t *testing.T) {
 	plant := func(b driver.Backend) driver.Backend { return forgetful{b} }
 	r := play(t, 1, plant)
@@ -156,7 +156,7 @@ func TestAStoreThatForgetsIsNotSound(t *testing.T) {
 	}
 }
 
-// A sluggish store releases the first lock of a run when its time is over.
+// sluggish is a backend that delays the release of a run's first lock until its TTL has elapsed.
 type sluggish struct{ driver.Backend }
 
 func (b sluggish) Release(ctx context.Context, c driver.Claim) error {
@@ -173,7 +173,7 @@ func TestARunGoesOnIfItsFirstLockIsLost(t *testing.T) {
 	}
 }
 
-// A drowsy store grants the first lock of a run, but its answer is overdue.
+// drowsy is a backend that grants a run's first lock, but times out instead of responding.
 type drowsy struct {
 	driver.Backend
 	until time.Time
@@ -195,7 +195,7 @@ func TestARunBeginsAfterASlowMoment(t *testing.T) {
 	}
 }
 
-// A partial store has locks for one client, and for nobody else.
+// partial is a backend that grants locks to only one of the clients.
 type partial struct{ driver.Backend }
 
 func (b partial) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
@@ -205,7 +205,7 @@ func (b partial) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, err
 	return b.Backend.Acquire(ctx, c)
 }
 
-// That nobody met where nobody could is no verdict.
+// If no lock ever changed hands, the absence of overlaps proves nothing, so the run is inconclusive.
 func TestAStoreWhoseLocksGoToNobodyElseIsNotJudged(t *testing.T) {
 	r := play(t, 1, func(b driver.Backend) driver.Backend { return partial{b} })
 	if r.Acquired < 10 || r.Conclusive() {
@@ -213,7 +213,7 @@ func TestAStoreWhoseLocksGoToNobodyElseIsNotJudged(t *testing.T) {
 	}
 }
 
-// hanging returns b, which answers nobody after a while.
+// hanging wraps b so that it stops responding at the time after.
 func hanging(b driver.Backend, after time.Time) driver.Backend {
 	return &backendtest.Faulty{Backend: b, Before: func(ctx context.Context, _ backendtest.Op) error {
 		if time.Now().Before(after) {

@@ -82,7 +82,7 @@ func TestForeignLabelsAreNotMistaken(t *testing.T) {
 	}
 }
 
-// A store refuses what is longer, or has a control character.
+// A store rejects a label that is too long, or that contains a control character.
 func TestEveryLabelCanBeStored(t *testing.T) {
 	long := strings.Repeat("ü\x1b\xff", 300)
 	for _, l := range []who.Label{

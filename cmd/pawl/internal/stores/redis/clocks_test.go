@@ -12,7 +12,7 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// A skew is how far the clock of a server seems to be off, at each reading.
+// A skew returns the offset to add to a server's clock, for each reading of that clock.
 type skew func(reading int) time.Duration
 
 // DialHook implements goredis.Hook.
@@ -36,7 +36,7 @@ func (s skew) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
 	}
 }
 
-// Clocks that differ are told from one that is set while it is looked at.
+// The doctor distinguishes a clock with a constant offset from one that jumps during the exam.
 func TestClocks(t *testing.T) {
 	t.Parallel()
 	right := testserver.StartRedis(t, testserver.RedisOptions{})
