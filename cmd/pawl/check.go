@@ -62,7 +62,7 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 	holder := os.Getenv("PAWL_HOLDER")
 	ofRun := one.Holder == holder
 	if !other {
-		ofRun = holder != "" && !f.given() // with a handle, PAWL_LOCK comes from acquire --export, and not from a run
+		ofRun = holder != "" && !f.given() // with a handle, PAWL_LOCK may come from acquire --export instead of a run
 	}
 	if ofRun && os.Getenv("PAWL_LOCK") == key {
 		token, err := strconv.ParseUint(os.Getenv("PAWL_FENCE"), 10, 64)

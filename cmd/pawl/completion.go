@@ -70,7 +70,7 @@ func (p *program) completeLock(cmd *cobra.Command, args []string, begun string) 
 	return p.lockNames(cmd, begun)
 }
 
-// lockNames returns the names of the held locks that have the prefix begun.
+// lockNames returns the names of the held locks that start with the text typed so far.
 func (p *program) lockNames(cmd *cobra.Command, begun string) ([]string, cobra.ShellCompDirective) {
 	quiet := *p
 	quiet.quiet, quiet.err = true, io.Discard
@@ -177,7 +177,7 @@ func flagNames(cmd *cobra.Command, begun string) []string {
 	return names
 }
 
-// programs returns the names of the programs in PATH that have the prefix begun.
+// programs returns the names of the programs in PATH that start with the text typed so far.
 func programs(begun string) []string {
 	var names []string
 	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {

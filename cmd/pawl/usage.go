@@ -92,8 +92,8 @@ func (p *program) oneDash(cmd *cobra.Command) string {
 	return ""
 }
 
-// insteadOfFlag returns advice for a flag from another tool, such as flock or timeout. The advice
-// applies only to the pawl commands that have the flag named meant.
+// insteadOfFlag returns advice for a flag from another tool, such as flock or timeout. It also returns
+// the name of a pawl flag: the advice applies only to the commands that have that flag.
 func insteadOfFlag(typed string) (meant, advice string) {
 	switch typed {
 	case "--timeout":

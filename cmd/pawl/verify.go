@@ -108,8 +108,8 @@ failure may miss them all. Ctrl-C stops the test early and prints the results so
 	return cmd
 }
 
-// openForAnotherClient opens a backend for one more simulated process of pawl verify. Its requests go
-// over the wires that lay returns.
+// openForAnotherClient opens a backend for one more simulated process of pawl verify. It calls lay to
+// get a [verify.Wire] for each server, which injects faults into the backend's requests.
 func (s *store) openForAnotherClient(ctx context.Context, lay func() *verify.Wire) (driver.Backend, error) {
 	switch {
 	case s.target.Promises().Private:

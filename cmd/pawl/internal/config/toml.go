@@ -109,8 +109,8 @@ func endOfString(text string, i int) int {
 	return len(text) - 1
 }
 
-// pasted returns advice on a syntax error in the line of text with the given number, or "" if it has
-// none. It looks first for characters that copying from a web page or an editor leaves behind.
+// pasted returns advice for a syntax error on the given line, or "" if it has no advice. It looks
+// first for characters that copying from a web page or an editor leaves behind.
 func pasted(text string, number int) string {
 	for line := range strings.Lines(text) {
 		switch number--; {

@@ -143,8 +143,8 @@ func (e *Exam) Conclude(rest [4]Guarantee, durable, fair, quorum Cell) {
 	e.Report.Promises = p
 }
 
-// worse combines so, a promise's answer so far, with now, its answer under fault f. It returns the
-// worse of the two.
+// worse returns the worse of two answers for a promise: the answer so far, and the answer under fault
+// f.
 func worse(so, now Cell, f Fault) Cell {
 	becomesNo := now.Answer == No && so.Answer != No
 	becomesUnsure := now.Answer == Unsure && so.Answer == Yes

@@ -25,7 +25,7 @@ func deaths() []Scenario {
 }
 
 // diesHolding returns a script in which client A takes the lock with plain Redis commands and is then
-// killed. The text where describes that moment.
+// killed. The last argument describes that moment in the report.
 func diesHolding(behaviour, where string) func(*stage) {
 	return func(s *stage) {
 		store := s.redis("redis")

@@ -128,8 +128,9 @@ func (p *program) gone() error {
 func (p *program) log() string { return filepath.Join(p.dir, "log") }
 
 // ports reserves n TCP ports of 127.0.0.1 until the scenario ends, even while its servers are down. To
-// reserve a port, it binds the UDP port with the same number, as every concurrent scenario does before
-// it uses a port. The ports are below the ephemeral range, so outgoing connections don't take them.
+// reserve a port, it binds the UDP port with the same number. Other scenarios and pawl's test servers
+// do the same before they use a port. The ports are below the ephemeral range, so outgoing connections
+// don't take them.
 func (s *stage) ports(n int) []int {
 	var ports []int
 	for tries := 0; len(ports) < n; tries++ {

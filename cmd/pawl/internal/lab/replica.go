@@ -28,8 +28,8 @@ func (r *server) awaitLink(master *server) {
 	r.s.until(r.name+" replicates from the "+master.name, func() bool { return master.writesTo(r, ",state=online") })
 }
 
-// writesTo reports whether r lists replica in INFO replication, with the text state right after its
-// port.
+// writesTo reports whether r lists replica in INFO replication. The last argument must follow the
+// replica's port there, for example ",state=online".
 func (r *server) writesTo(replica *server, state string) bool {
 	info, err := r.rdb.Info(r.s.ctx, "replication").Result()
 	r.s.must("ask the "+r.name+" for its replicas", err)

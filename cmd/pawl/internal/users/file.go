@@ -85,8 +85,8 @@ func (l *Login) readUsers() error {
 }
 
 // addUser adds the user that a line defines. A token may contain spaces and #, so the whole text after
-// the colon is accepted as a token. That text without its spaces and trailing comment is accepted too,
-// if it is still long enough.
+// the colon is accepted as a token. That text without its surrounding spaces and trailing comment is
+// accepted too, if it is still long enough.
 func (l *Login) addUser(at line) error {
 	clean := strings.TrimSpace(at.value)
 	if words := strings.Fields(clean); len(words) > 1 && words[1][0] == '#' {

@@ -50,7 +50,7 @@ type Result struct {
 	Refused    int             // writes that were rejected for a stale token
 	Early      int             // holds that the store dropped before their lease expired
 	Left       int             // claims that remain in the store, although all were released or should have expired
-	Trouble    error           // the latest error of a failed request, or nil
+	Trouble    error           // the latest error of a failed request, other than errBroken; nil if there was none
 	Silent     error           // why the store no longer responds, or nil if it does
 	Seen       *history.History
 }

@@ -223,7 +223,8 @@ func (e *exam) keys(ctx context.Context) {
 	}
 }
 
-// ask sends a request, decodes the JSON response into into, and returns its Date header.
+// ask sends a request, decodes the JSON response into its last argument, and returns the response's
+// Date header.
 func (e *exam) ask(ctx context.Context, method, path, body string, into any) (time.Time, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

@@ -42,9 +42,9 @@ func (e *exam) nodeRights(conn *zk.Conn) {
 	}
 }
 
-// tryRights tests the permission to create a znode under at. If isRoot is set, it also tests deleting
-// that znode, and reading at. The transaction ends by creating the znode twice, so it always fails and
-// changes nothing.
+// tryRights tests the permission to create a child of the given znode. If isRoot is set, it also tests
+// deleting that child, and reading the parent. The transaction ends by creating the child twice, so it
+// always fails and changes nothing.
 func tryRights(conn *zk.Conn, at string, isRoot bool) error {
 	create := &zk.CreateRequest{Path: path.Join(at, "%doctor-"+rand.Text()), Acl: zk.WorldACL(zk.PermAll)}
 	var ops []any

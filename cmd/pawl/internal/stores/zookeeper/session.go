@@ -52,9 +52,9 @@ func (e *exam) sessions(ctx context.Context, addrs []string) {
 	}
 }
 
-// ticks compares the servers' tickTime with ours, the value that the URL assumes. If a server does not
-// report it, ticks infers it from the session bounds least and most, provided that they have their
-// default ratio.
+// ticks compares the servers' tickTime with the value that the URL assumes. If the server does not
+// report it, ticks infers it from the shortest and longest session timeouts, provided that they have
+// their default ratio.
 func (e *exam) ticks(ctx context.Context, addr string, ours, least, most time.Duration) {
 	theirs := e.server(addr).Tick(ctx)
 	if theirs == 0 && most == 10*least {
