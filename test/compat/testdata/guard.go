@@ -1,5 +1,5 @@
-// Guard shows a token to the guard of a store: guard KIND ADDRESS RESOURCE TOKEN. It exits
-// with 79 if the token is stale. The tests compile it against each release.
+// Guard checks a token against a store's guard: guard KIND ADDRESS RESOURCE TOKEN. It exits with 79 if
+// the token is stale. The tests compile it against each release.
 package main
 
 import (

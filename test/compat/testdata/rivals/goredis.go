@@ -14,7 +14,7 @@ func init() {
 	}
 }
 
-// A releasedNode is today's node with the types of the release.
+// A releasedNode adapts the current node to the types of an earlier release.
 type releasedNode struct{ redis.Node }
 
 func (n releasedNode) Pin(ctx context.Context, key string) (released.Conn, error) {

@@ -22,7 +22,7 @@ func init() {
 	}
 }
 
-// A releasedStore has the types of the release.
+// A releasedStore adapts the current store to the types of an earlier release.
 type releasedStore struct{ today record.Store }
 
 func (s releasedStore) Load(ctx context.Context, key string) (released.Record, error) {

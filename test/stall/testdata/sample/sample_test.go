@@ -1,4 +1,4 @@
-// Package sample has tests for the command stall to judge.
+// Package sample has tests on which the stall command is tested.
 package sample
 
 import (
@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Each test goes on until it has seen a pause, so no luck decides whether a freeze hits it.
+// Each test runs until it has observed a pause, so that a freeze never misses it by chance.
 const pause = 2 * time.Second
 
 func TestHurried(t *testing.T) {
@@ -38,7 +38,7 @@ func TestHurriedWithAServer(t *testing.T) {
 	}), pause)
 }
 
-// slowStep repeats step until it takes a pause, and skips the test if that never happens.
+// slowStep repeats step until one call takes as long as a pause, and skips the test if none does.
 func slowStep(t *testing.T, step func()) time.Duration {
 	last := time.Now()
 	for range 5000 {
@@ -54,7 +54,8 @@ func slowStep(t *testing.T, step func()) time.Duration {
 	return 0
 }
 
-// Another goroutine goes on during the pause, so this test passes if all of the process freezes.
+// This test fails only if another goroutine keeps running during the pause, so it passes if the whole
+// process is frozen.
 func TestOneGoroutine(t *testing.T) {
 	var ticks atomic.Int64
 	go func() {

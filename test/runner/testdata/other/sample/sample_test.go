@@ -1,4 +1,4 @@
-// Package sample has the name of another package.
+// Package sample deliberately has the same name as another package.
 package sample
 
 import "testing"
