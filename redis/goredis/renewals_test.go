@@ -36,7 +36,7 @@ func lockOf(t testing.TB, l *pawl.Lock) *pawl.Lease {
 func TestADeletedLockIsLostAtTheNextRenewal(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	c := newLocks(t, newClient(t, s.Addr).Backend, &pawl.Options{TTL: time.Minute, RenewEvery: 100 * time.Millisecond})
+	c := newLocks(t, newClient(t, s.Addr).Backend, &pawl.Options{TTL: time.Hour, RenewEvery: 100 * time.Millisecond})
 	lease := lockOf(t, c.Mutex("k"))
 	s.Do("DEL", "lock:k")
 	select {
