@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// newClock uses GetTickCount64, which includes time spent suspended, and can't be set. There is no
-// boot ID on Windows, because the boot time that it reports moves when the wall clock is set.
+// newClock uses GetTickCount64, which includes time spent suspended, and can't be set. The clock has
+// no boot ID. The boot time that Windows reports can't serve as one, because that time moves whenever
+// the wall clock is set.
 func newClock() (clock, error) {
 	tick := syscall.NewLazyDLL("kernel32.dll").NewProc("GetTickCount64")
 	if err := tick.Find(); err != nil {

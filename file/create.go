@@ -59,9 +59,12 @@ func makeDir(dir string) (string, error) {
 	return dir, nil
 }
 
-// create creates an empty record for key at path, unless one exists. The record's token counter starts
-// at the floor, which is at least the counter of every removed record. The file is written under a
-// temporary name and then linked, so no process sees a half-written record.
+// create creates an empty record for key at path, unless one exists. The new token counter starts at
+// the floor, a directory-wide value that is at least as high as the counter of every removed record. A
+// key therefore never repeats a token, even if its earlier record was removed.
+//
+// The file is written under a temporary name and then linked, so no process sees a half-written
+// record.
 func (b *backend) create(ctx context.Context, path, key string) error {
 	floor, err := b.lockFloor(ctx)
 	if err != nil {

@@ -10,13 +10,16 @@ import (
 	"github.com/pawlock/pawl/internal/flock"
 )
 
-// A presence shows other processes that this one is alive. It is a file that this process keeps
-// locked. Each waiter's entry in a record names that file, so a killed process loses its place in the
-// queue immediately.
+// A presence is a file that this process keeps locked, to show other processes that it is alive. Each
+// waiter's entry in a record names that file, so a killed process loses its place in the queue
+// immediately.
 //
-// When in doubt, a process counts as alive: if the file is missing or unreadable, or if a child
-// process has inherited the lock. A backend that has been garbage collected counts as dead. Holders
-// are never removed this way, because a dead holder's child processes may still be working.
+// In doubtful cases a process counts as alive: if its file is missing or unreadable, or if a child
+// process has inherited the file lock. If a backend has been garbage collected, its file is closed, so
+// its waiters count as dead.
+//
+// Only waiters are removed when their process dies. Holders are not, because a dead holder's child
+// processes may still be working.
 type presence struct {
 	dir string
 

@@ -12,23 +12,26 @@ import (
 	"github.com/pawlock/pawl/internal/flock"
 )
 
-// A sweep removes records that have no claims, and have not been modified for the duration idle. There
-// is no background sweeper: a caller that creates a record also examines one block of directory
-// entries, if sweepDue says so, and the next sweep continues from there. Even a huge directory
-// therefore delays no caller for long.
+// A sweep removes the records that have no claims and have not been modified for as long as the
+// constant idle. There is no background sweeper. Instead, a caller that creates a record also examines
+// one block of directory entries, if sweepDue says so, and the next sweep continues with the next
+// block. Even a huge directory therefore delays no caller for long.
 //
-// Both durations are measured against the files' modification times. If the file system's clock is
-// wrong, unused records are merely removed later or earlier.
+// The durations idle and sweepEvery are measured against the files' modification times. If the file
+// system's clock is wrong, unused records are merely removed later or earlier.
 const (
 	idle       = 24 * time.Hour
 	sweepEvery = time.Second
 	sweepKeys  = 8
 )
 
-// sweepDue reports whether the caller that creates key's record must also sweep. That is the case once
-// per sweepEvery, and for one in sweepKeys keys. A sweep examines at least 25 names, so sweeping is
-// three times as fast as the creation of records, however fast that is. The keys are chosen by their
-// hash, because a counter would never trigger in processes that create only one key each.
+// sweepDue reports whether the caller that creates key's record must also sweep. A sweep is due if
+// sweepEvery has passed since the last one. It is also due for one in every sweepKeys keys, so that
+// sweeping keeps up with any rate of new records: a sweep examines at least 25 names, which is three
+// for each record created.
+//
+// Those keys are chosen by their hash, because a counter would never trigger in processes that create
+// only one key each.
 func sweepDue(floor *recordFile, key string) bool {
 	if sha256.Sum256([]byte(key))[0]%sweepKeys == 0 {
 		return true
@@ -37,9 +40,10 @@ func sweepDue(floor *recordFile, key string) bool {
 	return err == nil && time.Since(info.ModTime()).Abs() >= sweepEvery
 }
 
-// sweep removes the unused records in the next block of directory entries. The caller has locked the
-// floor, so no new record can start with a token counter below that of a record that is removed here.
-// After an error, a file stays until the next pass over the directory.
+// sweep removes the unused records in the next block of directory entries. It first raises the floor,
+// at which the token counters of new records start, to the highest counter among the records to
+// remove. The caller has locked the floor, so no record can be created with a lower counter in the
+// meantime. A file that is skipped because of an error stays until the next pass over the directory.
 func (b *backend) sweep(floor *recordFile) {
 	now := time.Now()
 	var done body
@@ -69,8 +73,8 @@ func (b *backend) sweep(floor *recordFile) {
 	if err != nil {
 		return
 	}
-	// Sync the raised floor to disk before removing any record, so that a crash can't lose their token
-	// counters.
+	// Sync the raised floor to disk before removing any record. Otherwise a crash could lose the token
+	// counters of the removed records.
 	h := header{last: last, boot: b.clock.boot, clock: floor.header.clock}
 	if floor.commit(h, text, len(old) > 0) != nil {
 		return

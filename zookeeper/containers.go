@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	fewContainers = 100              // the client leaves this many containers for the server to delete
-	containerAge  = 10 * time.Second // the client deletes no younger container, because its key may be used again
+	fewContainers = 100              // the client leaves this many of its newest containers for the server to delete
+	containerAge  = 10 * time.Second // the minimum age at which the client deletes a container, because its key may be used again
 )
 
 // containers lists the keys' container nodes that this client has created, so that it can delete them
@@ -26,9 +26,9 @@ type container struct {
 	since time.Time
 }
 
-// madeDir records a new container node, and deletes up to two old ones in the background. That is
-// safe: the server rejects the deletion if the container has a claim, and it may delete an empty
-// container itself at any moment, so no token depends on one.
+// madeDir records a new container node, and deletes up to two old ones in the background. Deleting
+// them is safe. The server rejects the deletion if the container has a claim. No fencing token depends
+// on an empty container either, because the server itself may delete one at any moment.
 func (b *backend) madeDir(dir string) {
 	cs := &b.pool.containers
 	cs.add(dir)

@@ -24,8 +24,8 @@ const (
 )
 
 // explain classifies a ZooKeeper error, and adds advice for the user. If the client could not send the
-// request, or the server rejected it, the result says that nothing was done. After a broken
-// connection, the outcome is unknown.
+// request, or the server rejected the request, the returned error says that the request had no effect.
+// After a broken connection, it is unknown whether the request had an effect.
 func (b *backend) explain(err error) error {
 	switch {
 	case err == nil, errors.Is(err, driver.ErrRefused), driver.Final(err):

@@ -8,8 +8,10 @@ import (
 )
 
 // A rewatch holds back the first responses on a new connection until the ZooKeeper client has set its
-// watches again. The client requests the changes since its last zxid, and reads that zxid without a
-// lock. A response that arrived first would advance the zxid, and a waiter could then miss a release.
+// watches again. When it sets them, the client asks for the changes since the last transaction ID
+// (zxid) that it has seen, and it reads that zxid without a lock. If another response arrived first,
+// it would advance the zxid. The changes in between would not be reported, so a waiter could miss a
+// release.
 type rewatch struct {
 	asked atomic.Bool // a request was sent whose response carries a zxid
 	once  sync.Once
@@ -31,14 +33,16 @@ func (r *rewatch) sent(request []byte) {
 	}
 }
 
-// wait blocks until a response may be passed to the client.
+// wait holds back an incoming response until the ZooKeeper client has sent the request that sets its
+// watches again, or for at most a second. It returns immediately if no request has been sent whose
+// response would advance the client's zxid.
 func (r *rewatch) wait() {
 	if !r.asked.Load() {
 		return
 	}
 	select {
 	case <-r.done:
-	case <-time.After(time.Second): // the client sets no watches if its last one ended while it was connecting
+	case <-time.After(time.Second): // no such request comes if the client's last watch ended while it was connecting
 		r.end()
 	}
 }

@@ -15,8 +15,8 @@ const (
 	// minSilenceLimit is how long any server may be unresponsive after its connect response.
 	minSilenceLimit = time.Second
 
-	// headStart is how long a silent connection is kept after a new connection to the same server has
-	// got a response.
+	// headStart is how much longer an unresponsive connection is kept once the same server has
+	// responded to a probe on a new connection.
 	headStart = minSilenceLimit / 2
 
 	// silenceStep is the unit in which a monitoredConn counts silence. If this process was paused, the pause
@@ -32,7 +32,7 @@ func (b *backend) silenceLimit() time.Duration {
 	defer b.mu.Unlock()
 	shortest := b.o.SessionTimeout
 	for _, o := range b.own {
-		if b.servers > 1 || o.data.TTL > minSilenceLimit*3/2 { // with one server, ignore a shorter TTL: that claim would expire before a new connection could help
+		if b.servers > 1 || o.data.TTL > minSilenceLimit*3/2 { // with one server, skip very short TTLs: such a claim would expire before a new connection could help
 			shortest = min(shortest, o.data.TTL)
 		}
 	}
@@ -56,7 +56,7 @@ func (l *sessionDialer) connectTimeout(short, full time.Duration) time.Duration 
 // An unanswered is a period in which a request is in flight, and the server sends nothing.
 type unanswered struct {
 	length    time.Duration
-	reached   time.Duration      // the value of length when a probe got a response on a new connection; 0 until then
+	reached   time.Duration      // how long the silence had lasted when a probe got a response on a new connection; 0 until then
 	stopProbe context.CancelFunc // cancels that probe; nil until a probe has started
 }
 

@@ -62,7 +62,7 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 	holder := os.Getenv("PAWL_HOLDER")
 	ofRun := one.Holder == holder
 	if !other {
-		ofRun = holder != "" && !f.given() // with a handle, PAWL_LOCK may come from acquire --export instead of a run
+		ofRun = holder != "" && !f.given() // if a handle is given, PAWL_LOCK may have been set by acquire --export, and not by an enclosing run
 	}
 	if ofRun && os.Getenv("PAWL_LOCK") == key {
 		token, err := strconv.ParseUint(os.Getenv("PAWL_FENCE"), 10, 64)
@@ -74,8 +74,9 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 	if !other {
 		return p.withHandle(f, key, p.readStore)
 	}
-	// The run's store may differ from the one in PAWL_URL or the configuration. If both name the same
-	// store, keep the configured URL, because only that has the password.
+	// The enclosing pawl run may use a different store than the one in PAWL_URL or the configuration,
+	// so switch to the run's store unless --url is given. If the two stores are the same, keep the
+	// configured URL, because the URL that the run exports has no password.
 	backend := one.Backend
 	if !p.wasTyped("url") && storeName(p.urls) != backend {
 		if _, err := open.Parse(backend); err == nil {

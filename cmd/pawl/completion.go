@@ -128,9 +128,9 @@ func (p *program) completeRun(cmd *cobra.Command, args []string, begun string) (
 	return programs(begun), cobra.ShellCompDirectiveDefault
 }
 
-// typed returns the words after LOCK as the user typed them, up to the one being completed. It
-// restores a last flag that cobra has removed because its value is being completed. For --flag=value,
-// it also sets begun to the value.
+// typed returns the words after LOCK as the user typed them, up to the word being completed. When a
+// flag's value is being completed, cobra removes that flag from the argument words, so typed appends
+// the flag again. For the form --flag=value, it also sets *begun to the part after the "=".
 func (p *program) typed(words []string, begun *string) []string {
 	n := len(p.args)
 	if n < 2 {

@@ -105,8 +105,9 @@ func (p *program) examine(o doctor.Options) (*doctor.Report, error) {
 	return report, nil
 }
 
-// whyUnreachable returns the error that pawl run would report for a store that seems to be down, or
-// else err. It asks the real backend, because on the doctor's own connections a rejected certificate
+// whyUnreachable refines err, the doctor's error for a store that seems to be down. It returns the
+// more specific error that pawl run would report, or err if it finds none. With TLS, it sends a
+// request through a normal backend, because on the doctor's own connections a rejected certificate
 // looks like a server that does not respond.
 func whyUnreachable(target *storeurl.URL, err error) error {
 	err = (&store{target: target}).explain(err)

@@ -79,5 +79,5 @@ func parseUnits(s string) (time.Duration, error) {
 	if !ok || strings.Trim(days, "0123456789.") != "" || strings.ContainsAny(rest, "+-") || rest != strings.TrimRight(rest, "0123456789.") {
 		return time.ParseDuration(s)
 	}
-	return time.ParseDuration(strings.Repeat(days+"h", 24) + rest) // repeat the number as hours, so that ParseDuration checks the sum for overflow
+	return time.ParseDuration(strings.Repeat(days+"h", 24) + rest) // "2d" becomes "2h" repeated 24 times, so that ParseDuration checks the sum for overflow
 }

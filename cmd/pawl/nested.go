@@ -44,9 +44,9 @@ func innermost(key string) (outerLock, bool) {
 	return found, ok
 }
 
-// refuseDeadlock returns a failure if an enclosing pawl run holds one of keys, because this process
-// would then wait for itself. PAWL_LOCKS can outlive a lock, so it first checks with the store that
-// the holder still exists.
+// refuseDeadlock returns a failure if an enclosing pawl run holds one of keys. That run waits for this
+// process, so waiting for its lock would deadlock. PAWL_LOCKS may still list a lock that is no longer
+// held, so refuseDeadlock first confirms with the store that the holder exists.
 func (p *program) refuseDeadlock(s *store, keys []string) error {
 	for _, key := range keys {
 		for _, outer := range outerLocks() {

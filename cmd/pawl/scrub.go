@@ -11,13 +11,14 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// removed is the placeholder for a secret that --scrub-env can't simply delete. Without PAWL_URL, a
-// nested pawl would use a different store. Without any login, NATS may give it the locks of a
-// different account.
+// removed is the placeholder for a value that --scrub-env must hide but can't simply delete. If
+// PAWL_URL were deleted, a nested pawl would use a different store. If a NATS URL lost its whole
+// login, the server might give the nested pawl the locks of a different account.
 const removed = "removed-by-scrub-env"
 
-// scrub returns environ without store passwords. A nested pawl that gets the result either uses the
-// same store as it would with environ, or fails. The argument used is this run's store.
+// scrub returns environ without store passwords. A nested pawl that runs in the scrubbed environment
+// either uses the same store as it would have without scrubbing, or fails. The argument used is the
+// URL of this run's store.
 func scrub(environ []string, used *storeurl.URL) []string {
 	environ, postgres := slices.Clone(environ), used.Scheme == "postgres"
 	for i, entry := range environ {
@@ -27,7 +28,7 @@ func scrub(environ []string, used *storeurl.URL) []string {
 		}
 	}
 	secrets := open.Secrets()
-	if postgres { // with any other store these are not pawl's, and a command such as pg_dump may need them
+	if postgres { // with any other store, the PG variables are not pawl's, and a command such as pg_dump may need them
 		secrets = append(secrets, "PGPASSWORD", "PGSSLPASSWORD")
 	}
 	return slices.DeleteFunc(environ, func(entry string) bool {

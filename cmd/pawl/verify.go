@@ -108,8 +108,9 @@ failure may miss them all. Ctrl-C stops the test early and prints the results so
 	return cmd
 }
 
-// openForAnotherClient opens a backend for one more simulated process of pawl verify. It calls lay to
-// get a [verify.Wire] for each server, which injects faults into the backend's requests.
+// openForAnotherClient opens a backend for one more simulated process of pawl verify. The backend
+// reaches each server through a [verify.Wire], which injects faults into its requests. The argument
+// lay creates one such Wire per call.
 func (s *store) openForAnotherClient(ctx context.Context, lay func() *verify.Wire) (driver.Backend, error) {
 	switch {
 	case s.target.Promises().Private:

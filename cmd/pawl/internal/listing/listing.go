@@ -12,7 +12,7 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// A Survey has the store whose locks are listed, and the destination of the output.
+// A Survey lists or watches the locks in one store, and prints them to Out.
 type Survey struct {
 	Backend driver.Backend
 	Name    string // the store's name in messages, without a password

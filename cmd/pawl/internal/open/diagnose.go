@@ -71,8 +71,9 @@ func lookTLS(ctx context.Context, u *storeurl.URL, h storeurl.Host, config *tls.
 
 const noTLS = "%s does not use TLS: write %s:// in place of %s:// and omit ?ca=, or use the server's TLS port"
 
-// misfit returns the error for a URL whose scheme is wrong about TLS. The format takes the host, the
-// right scheme and the URL's scheme.
+// misfit returns the error for a URL whose scheme asks for TLS although the server uses plaintext, or
+// the reverse. The argument format needs three verbs: for the host, the correct scheme, and the scheme
+// in the URL.
 func misfit(u *storeurl.URL, format string, h storeurl.Host) error {
 	return fmt.Errorf("%w: "+format, driver.ErrUnsupported, h, otherScheme(u), u.Scheme)
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// Existing opens u for a command that acquires no locks. It does not create the store. Until another
-// process does, all locks appear free.
+// Existing opens u for a command that acquires no locks. If the store does not exist yet, Existing
+// does not create it, and all locks appear free until another process has created the store.
 func Existing(u *storeurl.URL) (driver.Backend, error) {
 	if unmade := StoreOf(u).Unmade; unmade == nil || !unmade(u) {
 		return u.Open()

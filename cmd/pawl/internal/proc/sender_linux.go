@@ -19,7 +19,7 @@ import (
 var (
 	sent        [65]uint32 // by signal number: 1 if a process, and not the terminal, has sent the signal
 	goHandler   uintptr
-	noteAddress uintptr // the address of the handler note
+	noteAddress uintptr // the address of note, the signal handler in assembly
 )
 
 // An action is the kernel's struct sigaction.
@@ -30,8 +30,9 @@ type action struct {
 	mask     uint64
 }
 
-// noteSender installs the handler note for s, so that [typed] works for it. Go's handler for s must
-// already be installed.
+// noteSender installs the assembly function note as the handler for s. That handler records whether a
+// process has sent the signal, which [typed] needs to know. Go's handler for s must already be
+// installed.
 func noteSender(s syscall.Signal) {
 	var a action
 	size := unsafe.Sizeof(a.mask)
@@ -44,6 +45,7 @@ func noteSender(s syscall.Signal) {
 	_, _, _ = syscall.RawSyscall6(syscall.SYS_RT_SIGACTION, uintptr(s), uintptr(unsafe.Pointer(&a)), 0, size, 0, 0)
 }
 
-// typed reports whether the signal s that was just received came from the terminal. It clears the
-// mark, so it returns false only once for a signal that a process has sent.
+// typed reports whether the signal s that was just received came from the terminal, and not from a
+// process. Call it once per received signal: it resets the record of the sender, so a second call
+// would return true.
 func typed(s syscall.Signal) bool { return atomic.SwapUint32(&sent[s], 0) == 0 }

@@ -16,10 +16,12 @@ const WarnsBeforeKill = true
 // SignalName returns a name such as SIGTERM, or "" if s has none.
 func SignalName(s syscall.Signal) string { return unix.SignalName(s) }
 
-// Catch returns a channel for the signals that pawl forwards to a command, and for those in more. It
-// omits SIGHUP and SIGINT if this process was started with them ignored, because nohup must keep
-// working for this process and its command. For most other signals, the Go runtime does not remember
-// whether they were ignored.
+// Catch returns a channel that receives the signals that pawl forwards to a command, and the signals
+// in the argument more.
+//
+// If this process was started with SIGHUP or SIGINT ignored, that signal stays ignored, because nohup
+// must keep working for this process and its command. Most other signals are caught even if they were
+// ignored, because the Go runtime does not remember that they were.
 func Catch(more ...os.Signal) <-chan os.Signal {
 	signals := make(chan os.Signal, 64)
 	for _, s := range append(more,

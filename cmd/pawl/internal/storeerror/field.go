@@ -8,8 +8,8 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// Worded returns the message of err. If that names a field of the Go library, it substitutes what a
-// CLI user knows, such as --ttl for TTL.
+// Worded returns the message of err in the CLI's terms. If the message names a field of the Go
+// library, such as TTL, that name is replaced by the one that a CLI user knows, such as --ttl.
 func Worded(err error) string {
 	invalid, ok := errors.AsType[*driver.FieldError](err)
 	if !ok {

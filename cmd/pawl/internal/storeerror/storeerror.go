@@ -56,8 +56,8 @@ func Outage(err error) bool {
 	return err != nil && !Denied(err) && !slices.ContainsFunc(lasting, func(kind error) bool { return errors.Is(err, kind) })
 }
 
-// Cause probes the servers of u for the cause of err, if that is an outage or a certificate error. It
-// returns nil if it finds none.
+// Cause probes the servers of u to find a more specific cause for err. It does so only if err is an
+// outage or a certificate error. It returns nil if it finds no cause.
 func Cause(u *storeurl.URL, err error) error {
 	if !Outage(err) && !errors.As(err, new(*tls.CertificateVerificationError)) {
 		return nil

@@ -58,9 +58,10 @@ func askForSenders(conn *net.UnixConn) error {
 
 func (r *relay) address() string { return r.conn.LocalAddr().String() }
 
-// pass forwards messages until it receives the empty one that close sends. It also forwards attached
-// file descriptors: systemd-notify waits until systemd has closed one, and services use them to store
-// their sockets in systemd.
+// pass forwards messages to systemd until it receives the empty message that close sends. It also
+// forwards the file descriptors that are attached to a message, for two reasons: systemd-notify sends
+// a descriptor and waits until systemd has closed it, and services send their sockets to systemd for
+// storage.
 func (r *relay) pass() {
 	defer close(r.ended)
 	const maxFiles = 253 // Linux's limit on the descriptors in one message
@@ -96,8 +97,8 @@ func parseControl(control []byte) (sender *unix.Ucred, files []int) {
 }
 
 // trusted reports whether sender may send notifications for the service. The check is needed because
-// anybody can write to an abstract socket. Besides descendants, root and this process's user are
-// trusted, because they could kill this process anyway.
+// anybody can write to an abstract socket. Descendants of this process are trusted. So is any process
+// of root or of this process's user, because it could kill this process anyway.
 func trusted(sender *unix.Ucred) bool {
 	return sender != nil && (sender.Uid == 0 || int(sender.Uid) == os.Getuid() || proc.Descends(int(sender.Pid)))
 }

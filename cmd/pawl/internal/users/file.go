@@ -56,7 +56,7 @@ func lineError(lines []line, at line, err error) error {
 // A secret is a user's credential: a password hash, or a token.
 type secret struct {
 	hash   []byte   // the password's bcrypt hash
-	tokens []string // digests of the token: as written after the colon, and without surrounding spaces and comment
+	tokens []string // digests of the token's accepted forms: exactly as written and, if usable, trimmed (see addUser)
 }
 
 // readUsers reads the --users file. Each line has a name, a colon, and either a password hash, as
@@ -84,9 +84,9 @@ func (l *Login) readUsers() error {
 	return nil
 }
 
-// addUser adds the user that a line defines. A token may contain spaces and #, so the whole text after
-// the colon is accepted as a token. That text without its surrounding spaces and trailing comment is
-// accepted too, if it is still long enough.
+// addUser adds the user that a line of the --users file defines. A token may itself contain spaces and
+// #, so a client can log in with the whole text after the colon. The client can also use that text
+// without its surrounding spaces and trailing comment, if what remains is long enough for a token.
 func (l *Login) addUser(at line) error {
 	clean := strings.TrimSpace(at.value)
 	if words := strings.Fields(clean); len(words) > 1 && words[1][0] == '#' {

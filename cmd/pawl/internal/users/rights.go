@@ -106,8 +106,8 @@ func (l *Login) rightsOf(user string) rights {
 func (l *Login) Prefixes(user string) []string { return l.rightsOf(user).prefixes }
 
 // Mismatch returns an error if --operators or --rights names an unknown user, or if a user has no
-// role. Either may be a typo. The error must not block a reload, or a user who was removed would keep
-// access.
+// role. Either may be a typo. During a reload, the caller must apply the new files despite this error.
+// Otherwise a user who was removed from the --users file would keep access.
 func (l *Login) Mismatch() error {
 	if l.config.Header == "" { // a proxy may name users who are not in the file
 		for _, name := range l.config.Operators {

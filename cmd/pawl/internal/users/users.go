@@ -38,7 +38,7 @@ type Login struct {
 	config Config
 	users  map[string]secret // by name
 	bearer map[string]string // maps a token's digest to its user's name
-	decoy  []byte            // some user's password hash, checked for an unknown user to take the same time
+	decoy  []byte            // any user's hash; checked if the name is unknown, so that the response is no faster
 	rights map[string]rights // by name; nil without a --rights file
 
 	key  []byte        // the random HMAC key for digests
@@ -160,8 +160,8 @@ func (l *Login) knows(user, digest string) bool {
 	return l.known[user] == digest || slices.Contains(l.users[user].tokens, digest)
 }
 
-// digest returns the HMAC of secret. Its key is secret, so the time that comparing two digests takes
-// reveals nothing.
+// digest returns the HMAC of the argument secret. Clients don't know the HMAC key, so they learn
+// nothing from how long a comparison of two digests takes.
 func (l *Login) digest(secret string) string {
 	h := hmac.New(sha256.New, l.key)
 	h.Write([]byte(secret))
