@@ -13,8 +13,9 @@ import (
 // An Acquire that is blocked by such a transaction reports that the key is held, and not that the
 // store has failed.
 //
-// Each request retries on its own while the file is locked. If the store did the waiting, one request
-// would keep the other requests for its key from returning by their deadlines.
+// While the database file is locked, each request retries on its own, in this wrapper. If a request
+// waited inside the wrapped backend instead, it would block the other requests for the same key past
+// their deadlines.
 type oneWriter struct{ driver.Backend }
 
 // reportLockedKey is in the context of a request that wants to hear at once that the file is locked.
@@ -77,8 +78,8 @@ func (b oneWriter) Inspect(ctx context.Context, key string, limit int) (s driver
 	return s, err
 }
 
-// untilUnlocked retries request while the database file is locked. It returns busy if the file is
-// still locked after limit, or when ctx is done. In that case nothing was written.
+// untilUnlocked retries request while the database file is locked. It gives up, and returns true as
+// busy, once the duration limit has passed or ctx is done. In that case nothing was written.
 func untilUnlocked(ctx context.Context, limit time.Duration, request func(context.Context) error) (busy bool, err error) {
 	start, reportLocked := time.Now(), context.WithValue(ctx, reportLockedKey{}, true)
 	for try := 0; ; try++ {

@@ -10,8 +10,9 @@ func createTurn(ctx context.Context, conn *sql.Conn, c change) error {
 	return err
 }
 
-// restoreTurn creates the key's row in pawl_turn if it is missing, because no grant succeeds
-// without it. A sweep can remove it between the two statements of createMySQL.
+// restoreTurn creates the key's row in pawl_turn if that row is missing, because no grant succeeds
+// without it. The row can be missing if [sweepTurns] deleted it between the two inserts of
+// createMySQL.
 func restoreTurn(ctx context.Context, conn *sql.Conn, c change) error {
 	var n int
 	if err := conn.QueryRowContext(ctx, `SELECT count(*) FROM pawl_turn WHERE name = FROM_BASE64(?)`, MySQL.text(c.name)).Scan(&n); err != nil || n > 0 {
@@ -20,10 +21,11 @@ func restoreTurn(ctx context.Context, conn *sql.Conn, c change) error {
 	return createTurn(ctx, conn, c)
 }
 
-// sweepTurns removes one expired row from pawl_turn that has no counterpart in pawl_lock. A client
-// leaves such a row if it disappears in the middle of createMySQL. No index can find these rows, so
-// the sweep examines the neighbours of near, a new key: they can only pile up where keys are being
-// created.
+// sweepTurns removes one expired orphan row: a row in pawl_turn that has no counterpart in pawl_lock.
+// A client leaves an orphan if it disappears in the middle of createMySQL.
+//
+// No index can find orphans, but they can pile up only where keys are being created. sweepTurns
+// therefore examines the rows whose names sort close to the argument near, the row name of a new key.
 func sweepTurns(ctx context.Context, conn *sql.Conn, near string) {
 	const over = `state > '{"day":' AND state < CONCAT('{"day":', FLOOR(@@timestamp / 86400))`
 	const side = `(SELECT name, ` + over + ` AS ended FROM pawl_turn WHERE name `

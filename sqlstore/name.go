@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// longest is the maximum number of a key's bytes in its row's name. A whole key, which may have 64
-// KiB, does not fit into an index.
+// longest is the maximum number of bytes that a row's name takes from its key. Keys can be 64 KiB
+// long, which is too much for a database index.
 const longest = 180
 
 // rowName returns the name of key's row. A long key is truncated, and its hash is appended.

@@ -33,9 +33,11 @@ type lazy struct {
 	closed bool // guarded by mu
 }
 
-// get returns the connected backend, and connects first if necessary. If connecting times out while
-// ctx has time left, it tries once more. The server or this machine may only have been paused for a
-// moment, and a caller that does not wait for the lock makes no second attempt.
+// get returns the connected backend, and connects first if necessary.
+//
+// If connecting times out while ctx has time left, get tries once more, because the server or this
+// machine may only have been paused for a moment. The retry has to happen here: a caller that does not
+// wait for the lock makes no second attempt.
 func (l *lazy) get(ctx context.Context) (driver.Backend, error) {
 	if b := l.backend.Load(); b != nil {
 		return *b, nil

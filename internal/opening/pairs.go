@@ -48,7 +48,7 @@ func PairsURL(scheme string, pairs [][2]string) (string, bool) {
 	for _, p := range pairs {
 		switch name, value := p[0], p[1]; {
 		case name != "password" && name != "options" && strings.Contains(value, "="):
-			return "", false // the value includes the next pair, which may be the password
+			return "", false // a separator is probably missing, so the value includes the next pair, which may be the password
 		case name == "host", name == "port", name == "dbname":
 			place[name] = percent.Encode(value, "%/?&@#")
 		case value != "":

@@ -22,7 +22,7 @@ type Wire struct {
 	drop   [2]bool          // whether all data is discarded, by direction; guarded by mu
 	watch  func(Direction)  // guarded by mu
 	struck Struck           // guarded by mu
-	healed chan struct{}    // closed by the next Heal; nil if no data has been delayed since the last; guarded by mu
+	healed chan struct{}    // closed by the next Heal; nil if no data has been delayed since the last Heal; guarded by mu
 }
 
 // A link is one connection on a wire.

@@ -38,14 +38,15 @@ func (h *hosts) connectAhead(ctx context.Context) (sqldriver.Conn, error) {
 	return conn, h.noteRefusedLogin(err)
 }
 
-// noteRefusedLogin caches err for the next connections if it is a rejected login. It returns the error
-// to report.
+// noteRefusedLogin caches err if it says that the server rejected the login, so that the next
+// connection attempts fail with the same error. It returns the error to report.
 func (h *hosts) noteRefusedLogin(err error) error {
 	a := answer{err: err}
 	if !a.wrongPassword() && !hasCode(err, "28", "3D000", "42501") {
 		return err
 	}
-	// Report only the rejection. If the error included another host's timeout, a request would retry.
+	// Report only the rejected login. If the error also included another host's timeout, the request
+	// would be retried.
 	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok && (a.timedOut() || errors.Is(err, context.DeadlineExceeded)) {
 		err = fmt.Errorf("failed to connect to `%s`: %w", h.login, refusal)
 	}

@@ -13,8 +13,9 @@ import (
 // A server is a running PostgreSQL that accepts writes. Its address does not identify it, because it
 // may have several names, and poolers in front of it.
 //
-// Its standbys share its system identifier, so it is identified by its start time. The same system
-// identifier with a later timeline marks a successor.
+// The system identifier is not enough either, because a primary shares it with its standbys. A server
+// is therefore identified by its start time. A server with the same system identifier and a later WAL
+// timeline is a successor: a standby that was promoted.
 type server struct {
 	started  string // the start time, in microseconds, so that it is unique; the address's name if the server does not reveal it
 	system   string // the system identifier from initdb, which a standby shares with its primary; empty if the server does not reveal it
@@ -47,12 +48,13 @@ func serverOf(conn *pgconn.PgConn) server {
 	return s
 }
 
-// identify returns the function that validates a new connection to host. It rejects a read-only
-// server. For any other, it stores the server's identity in the connection.
+// identify returns the function that validates a new connection to host. That function rejects a
+// read-only server. For a writable server, it queries the server's identity, and stores the identity
+// in the connection.
 //
-// By default every user may call the SQL functions that it uses. But an operator can revoke that
-// permission, and old servers and some hosted ones lack the later functions. In that case the results
-// before the first error are used.
+// By default every user may call the SQL functions in these queries. But an operator can revoke that
+// permission, and old servers and some hosted ones lack the functions in the last queries. In that
+// case only the results before the first error are used.
 func identify(host string) pgconn.ValidateConnectFunc {
 	questions := [...]string{
 		`SHOW transaction_read_only`,
@@ -60,7 +62,7 @@ func identify(host string) pgconn.ValidateConnectFunc {
 		`SELECT system_identifier FROM pg_control_system()`,
 		`SELECT CASE WHEN NOT pg_is_in_recovery() THEN left(pg_walfile_name(pg_current_wal_lsn()), 8) END`,
 	}
-	var skipped atomic.Int32 // how many of the last queries to omit from now on, so that the server logs their error only once
+	var skipped atomic.Int32 // how many queries to omit from the end of the list after one has failed, so that the server logs the error only once
 	return func(ctx context.Context, conn *pgconn.PgConn) error {
 		results, err := conn.Exec(ctx, strings.Join(questions[:len(questions)-int(skipped.Load())], "; ")).ReadAll()
 		answers, n := [len(questions)]string{1: host}, 0

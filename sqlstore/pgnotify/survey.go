@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// survey runs a round for pawl doctor. It compares the servers at all addresses of all hosts, and then
-// chooses as a client would. It also returns the addresses that it could not compare.
+// survey is pawl doctor's search for the writable server. It compares the servers at all addresses of
+// all hosts, and then chooses one as a client would. It also returns the addresses whose servers it
+// could not compare.
 func (h *hosts) survey(ctx context.Context) (o outcome, unheard []string) {
 	if deadline, ok := ctx.Deadline(); ok { // use only a third of the time, because the doctor's other checks need the rest
 		var cancel context.CancelFunc

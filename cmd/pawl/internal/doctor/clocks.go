@@ -17,7 +17,8 @@ type Reading struct {
 	Err      error
 }
 
-// ReadClock measures the offset of the clock whose time ask returns.
+// ReadClock measures the offset between a server's clock and the local clock. The function ask
+// requests the server's time.
 func ReadClock(ask func() (time.Time, error)) Reading {
 	sent := time.Now()
 	now, err := ask()
@@ -25,8 +26,8 @@ func ReadClock(ask func() (time.Time, error)) Reading {
 	return Reading{sent, now.Sub(answered), now.Sub(sent), err}
 }
 
-// Apart returns the smallest offset that is consistent with r. It is negative if the server's clock is
-// behind.
+// Apart returns the clock offset closest to zero within the measured range of r. The result is
+// negative if the server's clock is behind.
 func (r Reading) Apart() time.Duration {
 	switch {
 	case r.Low > 0:
@@ -49,8 +50,9 @@ func (r Reading) Closer(o Reading) Reading {
 // Stepped returns a lower bound on how far the server's clock jumped between r and later, negative for
 // a jump backwards. It returns 0 if the readings don't prove a jump.
 func (r Reading) Stepped(later Reading) time.Duration {
-	// Both offsets are relative to the local wall clock, which may itself have been set in between.
-	// Correct for that by comparing it with the monotonic clock.
+	// Both offsets are relative to the local wall clock, which may itself have been set between the two
+	// readings. To correct for that, compare the elapsed wall-clock time with the elapsed monotonic
+	// time.
 	set := later.At.Round(0).Sub(r.At.Round(0)) - later.At.Sub(r.At)
 	low, high := later.Low-r.Off+set, later.Off-r.Low+set
 	rate := later.At.Sub(r.At) / 100 // allow the clocks' rates to differ by 1%

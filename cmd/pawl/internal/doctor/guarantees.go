@@ -86,7 +86,7 @@ type Promises struct {
 	Quorum    Cell `json:"quorum"`
 }
 
-// Of returns the cell for the guarantee that --require calls name.
+// Of returns the cell for the named guarantee. The names are those that the flag --require accepts.
 func (p Promises) Of(name string) Cell {
 	switch name {
 	case "exclusive":
@@ -121,10 +121,12 @@ func (c Cell) atMost(limit Cell) Cell {
 // FairOrder explains the promise fair.
 const FairOrder = "FIFO, except for shares that fit together"
 
-// Conclude builds the report's table from the row for Pause and the rows in rest, and derives the
-// Promises from it. The store is exclusive, or fencing, if no row says otherwise. For exclusion, two
-// rows are ignored: no store can protect against a pause, and the operators are responsible for the
-// clocks.
+// Conclude builds the report's table of guarantees, which has one row for each fault: the row for
+// Pause, and then the rows in the argument rest.
+//
+// It also derives the report's Promises from that table. The promises Exclusive and Fencing each get
+// the worst answer in their column. Exclusive ignores two rows: Pause, because no store can protect
+// against a paused holder, and ClockJump, because the operators are responsible for the clocks.
 func (e *Exam) Conclude(rest [4]Guarantee, durable, fair, quorum Cell) {
 	table := append([]Guarantee{paused()}, rest[:]...)
 	for i, g := range table {
@@ -143,8 +145,8 @@ func (e *Exam) Conclude(rest [4]Guarantee, durable, fair, quorum Cell) {
 	e.Report.Promises = p
 }
 
-// worse returns the worse of two answers for a promise: the answer so far, and the answer under fault
-// f.
+// worse returns the worse of two cells. The argument so is a promise's worst cell so far, and the
+// argument now is the cell for fault f.
 func worse(so, now Cell, f Fault) Cell {
 	becomesNo := now.Answer == No && so.Answer != No
 	becomesUnsure := now.Answer == Unsure && so.Answer == Yes

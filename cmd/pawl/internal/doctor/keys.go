@@ -1,8 +1,10 @@
 package doctor
 
-// Keys records the finding about n, the number of entries that the store keeps for held and released
-// keys. It warns if n has reached the threshold. The last three arguments are for the message: what
-// the entries are called, how they burden the server, and the remedy.
+// Keys records a finding about n, the number of entries that the store keeps for held and released
+// keys. The finding is a warning if n is at least the argument many.
+//
+// Three arguments supply the finding's text: things is what the entries are called, harm says how they
+// burden the server, and do is the remedy.
 func (e *Exam) Keys(check string, n, many int64, things, harm, do string) {
 	if n < many {
 		e.Found(check, Pass, "", "", "%s: %d", things, n)

@@ -113,8 +113,8 @@ func (p *puppet) redis() *goredis.Client {
 	return goredis.NewClient(&goredis.Options{Addr: strings.TrimPrefix(p.url, "redis://"), DisableIdentity: true})
 }
 
-// locksInSteps returns a behaviour that takes the lock without a TTL, and calls the given function as
-// a separate, second step. The first argument describes that step in the report.
+// locksInSteps returns a behaviour that takes the lock without a TTL, and then calls the function do
+// as a separate, second step. The argument rest describes that second step in the report.
 func locksInSteps(rest string, do func(context.Context, *goredis.Client) error) func(*puppet) error {
 	return func(p *puppet) error {
 		rdb := p.redis()

@@ -144,8 +144,8 @@ func (c *clocks) put(name string, lead time.Duration) {
 	c.s.must("set the clock of "+name, err)
 }
 
-// set moves the clock of r forward. Without the library, it expires the lock on r instead, which is
-// the effect that the jump would have.
+// set moves the clock of server r forward. If the clock-shifting library is unavailable, set simulates
+// the jump's effect instead, by expiring the lock on r.
 func (c *clocks) set(r *server) {
 	if c.library == "" {
 		c.s.must("expire the lock on "+r.name, r.rdb.Expire(c.s.ctx, key, 0).Err())

@@ -25,7 +25,7 @@ func deaths() []Scenario {
 }
 
 // diesHolding returns a script in which client A takes the lock with plain Redis commands and is then
-// killed. The last argument describes that moment in the report.
+// killed. The argument where describes, for the report, the point at which A is killed.
 func diesHolding(behaviour, where string) func(*stage) {
 	return func(s *stage) {
 		store := s.redis("redis")

@@ -51,9 +51,9 @@ func failover(s *stage) {
 	a.learn()
 }
 
-// overtaken plays a lost update. Client a reads the balance, and the given function injects a fault.
-// Then b acquires the lock and writes. Finally a, which still believes that it holds the lock, writes
-// too.
+// overtaken plays the steps that lead to a lost update. Client a reads the balance, and the callback
+// injects a fault. Then client b acquires the lock and writes. Finally client a, which still believes
+// that it holds the lock, writes too.
 func overtaken(a, b *client, account *account, happens func()) {
 	read := account.read(a.name, "")
 	happens()

@@ -30,11 +30,11 @@ func pausedHeld(s *stage) {
 	a, b := s.process("A", "held", store.url()), s.client("B", store.backend(), long)
 	s.join(&ledger{s, db})
 
-	for a.next().Kind == Granted { // A acquires again if it lost the lock before it checked its lease
+	for a.next().Kind == Granted { // another Granted step means that A lost the lock before its lease check, and has acquired it again
 		a.goOn()
 	}
 	a.stop("as in a long garbage collection, or on a suspended machine")
-	a.goOn() // A reads this as soon as it is resumed
+	a.goOn() // A is paused, so it receives this permission to continue only once it is resumed
 	s.until("the lock expires", store.free)
 	s.record("sqlite", Note, "frees the lock because its TTL has expired")
 	b.acquire()
@@ -95,8 +95,8 @@ func writesWithHeld(p *puppet) error {
 	if err != nil {
 		return err
 	}
-	// Allow one connection, which the transaction occupies, so that no renewal is in flight when the
-	// process is paused. A paused renewal would keep the SQLite file locked, and block B.
+	// Allow only one connection. The transaction occupies it, so no renewal can be in flight when the
+	// process is paused. A paused renewal would keep the SQLite file locked, and block client B.
 	db.SetMaxOpenConns(1)
 	client, err := pawl.New(sqlstore.New(db, sqlstore.SQLite), &pawl.Options{TTL: p.ttl(), Label: p.name})
 	if err != nil {
@@ -124,8 +124,9 @@ func writesWithHeld(p *puppet) error {
 	}
 }
 
-// A lookingLease reports a step after sqlstore.Held has checked the lease against the clock and before
-// it queries the database, so that the scenario can pause the process there.
+// A lookingLease is a lease that lets the scenario pause the process inside sqlstore.Held. It reports
+// a step to the parent process after Held has checked the lease against the clock, and before Held
+// queries the database.
 type lookingLease struct {
 	*pawl.Lease
 	p    *puppet

@@ -70,8 +70,8 @@ func believers(e Event) []string {
 	return names
 }
 
-// lateWrite returns a detector for a stale write: an event of the given kind by a client that was
-// granted the lock before another client that has already written.
+// lateWrite returns a function that finds the first stale write among the events of the given kind. A
+// client's write is stale if another client was granted the lock later and has already written.
 func lateWrite(kind Kind) func([]Event) Observation {
 	return func(events []Event) Observation {
 		hold := map[string]int{} // each client's latest hold, numbered in the order of the grants

@@ -38,12 +38,12 @@ func paused(s *stage, store place, guard *fence.Memory) {
 	account := s.account(guard)
 
 	read := 0
-	for a.next().Kind == Granted { // A acquires again if it lost the lock before it checked its lease
+	for a.next().Kind == Granted { // another Granted step means that A lost the lock before its lease check, and has acquired it again
 		read = account.read("A", "")
 		a.goOn()
 	}
 	a.stop("as in a long garbage collection, or on a suspended machine")
-	a.goOn() // A reads this as soon as it is resumed
+	a.goOn() // A is paused, so it receives this permission to continue only once it is resumed
 	s.until("the lock expires", store.free)
 	s.record(store.stand().Name, Note, "frees the lock because its TTL has expired")
 	b.acquire()

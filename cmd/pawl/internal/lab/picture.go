@@ -19,7 +19,7 @@ type picture struct {
 	Arrows        []arrow
 	Dangers       []bar // the intervals in which several clients believe that they hold the lock
 
-	end int // the x coordinate at which bars stop that last until the scenario ends
+	end int // the x coordinate of the right edge of any bar that lasts until the scenario ends
 }
 
 // Dimensions in pixels.
@@ -117,7 +117,7 @@ func (r Report) passed(event int) time.Duration {
 }
 
 // marked returns the anomaly that was observed at an event, or "" if there is none. It ignores
-// TwoHolders, which dangers draws.
+// TwoHolders, because [picture.dangers] draws that anomaly separately.
 func (r Report) marked(event int) Anomaly {
 	for _, o := range r.Observed {
 		if o.Event == event && o.Anomaly != TwoHolders {

@@ -28,8 +28,9 @@ func (r *server) awaitLink(master *server) {
 	r.s.until(r.name+" replicates from the "+master.name, func() bool { return master.writesTo(r, ",state=online") })
 }
 
-// writesTo reports whether r lists replica in INFO replication. The last argument must follow the
-// replica's port there, for example ",state=online".
+// writesTo reports whether the server r lists replica in its output of INFO replication. The argument
+// state is text that must directly follow the replica's port in that output, for example
+// ",state=online".
 func (r *server) writesTo(replica *server, state string) bool {
 	info, err := r.rdb.Info(r.s.ctx, "replication").Result()
 	r.s.must("ask the "+r.name+" for its replicas", err)
@@ -82,7 +83,8 @@ func (s *stage) alias(master *server) *alias {
 	return a
 }
 
-// backend returns a pawl backend whose new connections go to the server that a currently points at.
+// backend returns a pawl backend whose new connections go to the server that the alias currently
+// points at.
 func (a *alias) backend(o *redis.Options) driver.Backend {
 	s := a.Load().s
 	options := connection("")

@@ -56,7 +56,7 @@ func (w *Wire) set(next activeFaults) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.faults.lose || next.cut {
-		w.Net.Cut() // also after dropped responses, because a byte stream with a gap is unusable
+		w.Net.Cut() // also cut when a period of dropped responses ends, because a byte stream with a gap is unusable
 	}
 	w.faults = next
 	w.Net.Heal()
@@ -137,7 +137,8 @@ func (d faultyBackend) Release(ctx context.Context, c driver.Claim) error {
 }
 
 // exchange calls request, subject to the current faults of w. A delayed request may reach the store
-// after its sender has given up. The store must then reject it because of its deadline.
+// after its sender has given up. The request's deadline has then passed, so the store must reject the
+// request.
 func exchange[T any](w *Wire, request func() (T, error)) (T, error) {
 	var none T
 	before := w.now()

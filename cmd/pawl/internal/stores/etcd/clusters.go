@@ -52,9 +52,12 @@ func askMembers(ctx context.Context, client *clientv3.Client, before []member) [
 	return members
 }
 
-// strangers finds two hosts that belong to different clusters, given two rounds of their statuses.
-// Cluster and member IDs are hashes of etcd's flags, so two standalone servers can have the same IDs.
-// It therefore also compares revisions: that of a single member never decreases.
+// strangers finds two hosts that belong to different clusters, given two successive status queries of
+// all hosts.
+//
+// Comparing IDs is not enough: cluster and member IDs are hashes of etcd's flags, so two standalone
+// servers can have the same IDs. But a member's revision never decreases. If the same member ID
+// reports a lower revision in the later query, the responses therefore came from two servers.
 func strangers(first, later []member) (one, two int, found bool) {
 	for i, a := range first {
 		j := slices.IndexFunc(later, func(b member) bool {

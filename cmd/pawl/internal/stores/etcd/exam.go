@@ -204,8 +204,8 @@ func (e *exam) etcdMembers(ctx context.Context, client *clientv3.Client, seen []
 	return voters
 }
 
-// defaultLease is etcd's minimum lease with the default election timeout. It rounds shorter leases up
-// to this.
+// defaultLease is etcd's minimum lease duration with the default election timeout. etcd rounds a
+// shorter lease up to its minimum.
 const defaultLease = 2 * time.Second
 
 // leases compares the TTL with etcd's minimum lease. etcd reveals the minimum only when it grants a

@@ -11,9 +11,9 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 )
 
-// rights checks the user's permissions by trying each subject that locks need. The messages change
-// nothing, because JetStream rejects them: they are empty, and their header expects a different
-// stream.
+// rights checks the user's permissions by trying each NATS subject that locks need. Its test messages
+// change nothing: they are empty, and their expected-stream header names the wrong stream, so
+// JetStream rejects them.
 func (e *exam) rights(ctx context.Context, js jetstream.JetStream, noBucket bool) error {
 	conn := js.Conn()
 	const (
@@ -63,8 +63,8 @@ func (e *exam) rights(ctx context.Context, js jetstream.JetStream, noBucket bool
 	return nil
 }
 
-// usedUp returns the name of the account limit that prevents creating the bucket, or "" if none is
-// known to.
+// usedUp returns the name of the account limit that prevents creating the bucket. It returns "" if it
+// finds no such limit, or can't read the limits.
 func usedUp(ctx context.Context, js jetstream.JetStream) string {
 	const smallest = 256 << 10 // the size of the smallest bucket that pawl creates
 	ctx, cancel := context.WithTimeout(ctx, 5*doctor.Patience)

@@ -13,8 +13,9 @@ import (
 
 const explainReplicas = "see pawl doctor --explain REDIS-REPLICAS"
 
-// replicas checks whether a master that loses its replicas continues to grant locks, or stops too
-// early.
+// replicas checks how a master reacts to losing replicas. It warns if the master would continue to
+// grant locks after a failover has replaced it, or if the failure of a single replica would stop all
+// grants.
 func (e *exam) replicas(s *server) {
 	n, required := s.connected(), s.required()
 	count := plain.Count(int(n), "replica", "replicas")

@@ -131,8 +131,8 @@ func (e *exam) countsFromLastWrite() bool {
 	return e.server == "AmazonS3" || strings.HasPrefix(e.server, "MinIO")
 }
 
-// judge records a finding if rule r can delete or archive a live lock at deadline d. The second
-// argument is the rule's action: "deletes" or "archives".
+// judge records a finding if the lifecycle rule r can delete or archive a live lock at deadline d. The
+// argument does is the rule's action: "deletes" or "archives".
 func (e *exam) judge(r rule, does string, d deadline) {
 	const keepAway = "exclude the prefix from the rule"
 	if d.Date != "" {

@@ -183,7 +183,8 @@ func countVoters(config string) (n int) {
 
 const manyNodes = 20_000
 
-// keys counts the znodes of lock keys, and those of the records under %kept.
+// keys counts the znodes of lock keys. It includes the persistent znodes under %kept, in which the
+// backend stores data that must outlive a key's own znode.
 func (e *exam) keys(conn *zk.Conn) {
 	var n int64
 	root := cmp.Or(e.URL.Path, "/pawl")

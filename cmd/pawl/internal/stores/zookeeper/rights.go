@@ -42,9 +42,10 @@ func (e *exam) nodeRights(conn *zk.Conn) {
 	}
 }
 
-// tryRights tests the permission to create a child of the given znode. If isRoot is set, it also tests
-// deleting that child, and reading the parent. The transaction ends by creating the child twice, so it
-// always fails and changes nothing.
+// tryRights tests the permission to create a child of the znode whose path is the argument at. If
+// isRoot is set, it also tests deleting that child, and reading the znode itself. All tests run in one
+// transaction that ends by creating the child twice, so the transaction always fails and changes
+// nothing.
 func tryRights(conn *zk.Conn, at string, isRoot bool) error {
 	create := &zk.CreateRequest{Path: path.Join(at, "%doctor-"+rand.Text()), Acl: zk.WorldACL(zk.PermAll)}
 	var ops []any

@@ -17,9 +17,10 @@ const (
 	defaultSession = 40 * time.Second // the session timeout that pawl requests
 )
 
-// sessions checks that the session timeout which the servers allow is long enough for the TTL. It
-// finds their bounds by requesting a timeout that is too short and one that is too long. By default,
-// the bounds are 2 and 20 ticks.
+// sessions checks that the servers allow a session timeout that is long enough for the TTL. A server
+// clamps a requested timeout to its minimum and maximum, so sessions finds these bounds by requesting
+// a very short timeout and a very long one. By default, the bounds are 2 and 20 times the server's
+// tickTime.
 func (e *exam) sessions(ctx context.Context, addrs []string) {
 	tick, session := cmp.Or(opening.Duration(e.URL, "tick"), defaultTick), cmp.Or(opening.Duration(e.URL, "session"), defaultSession)
 	var least, most time.Duration
@@ -52,9 +53,10 @@ func (e *exam) sessions(ctx context.Context, addrs []string) {
 	}
 }
 
-// ticks compares the servers' tickTime with the value that the URL assumes. If the server does not
-// report it, ticks infers it from the shortest and longest session timeouts, provided that they have
-// their default ratio.
+// ticks compares the server's tickTime with the argument ours, the value that the URL assumes. The
+// arguments least and most are the shortest and longest session timeouts that the server allows. If
+// the server does not report its tickTime, ticks infers the value from those two, provided that they
+// have their default ratio of 1:10.
 func (e *exam) ticks(ctx context.Context, addr string, ours, least, most time.Duration) {
 	theirs := e.server(addr).Tick(ctx)
 	if theirs == 0 && most == 10*least {
