@@ -92,9 +92,9 @@ func badCertificate(err error) bool {
 	return strings.Contains(why, "certificate") || strings.HasPrefix(why, "handshake failure")
 }
 
-// rejection checks whether a login timed out because a certificate was rejected, and returns that
-// error if so. The etcd client reports only the timeout, so rejection connects again without
-// credentials to find the cause.
+// rejection checks whether a login timed out because a TLS certificate was rejected. If so, it returns
+// the certificate error. The etcd client reports only the timeout, so this function finds the cause by
+// connecting again without credentials.
 func rejection(c clientv3.Config) error {
 	if c.TLS == nil {
 		return nil

@@ -12,10 +12,12 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
-// driver.ErrRefused tells the caller that nothing was done. The caller then does not withdraw its
-// claim, and treats a missing claim as lost. But an overloaded etcd may reject only the last of a
-// call's requests, or only the duplicate of a request, after an earlier one took effect. The functions
-// in this file report such a rejection as an unknown outcome.
+// driver.ErrRefused tells the caller that a call had no effect. The caller relies on that: it does not
+// withdraw its claim, and if the claim is missing later, it treats the lock as lost.
+//
+// But one call can send several requests, or the same request twice. An overloaded etcd may reject a
+// later request after an earlier one took effect. The functions in this file report such a rejection
+// as an unknown outcome instead of driver.ErrRefused.
 
 // busy reports whether err is a temporary rejection, which the caller may retry.
 func busy(err error) bool {
@@ -31,9 +33,10 @@ func afterChange(err error) error {
 	return err
 }
 
-// checkRefusal returns the error to report for a failed transaction that changes key. After a
-// temporary rejection it reads the key. If that read fails, or the function shows finds the change in
-// the result, the outcome is reported as unknown.
+// checkRefusal returns the error to report for a failed transaction that was meant to change key. If
+// err is a temporary rejection, a duplicate of the transaction may still have taken effect, so
+// checkRefusal reads the key. It passes the result to the callback shows, which reports whether the
+// change is there. If it is, or if the read fails, the outcome is reported as unknown.
 func (b *backend) checkRefusal(ctx context.Context, err error, key string, shows func([]*mvccpb.KeyValue) bool) error {
 	if !busy(err) {
 		return err

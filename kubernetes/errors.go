@@ -91,8 +91,8 @@ func (c *api) blameNames(ctx context.Context, a *storehttp.Answer, verb, name st
 	return err
 }
 
-// An answerError wraps an error response, so that it matches the same errors, but has a shorter
-// message.
+// An answerError wraps an HTTP error response to give it a shorter message. With errors.Is, it matches
+// the same errors as the response does.
 type answerError struct {
 	text   string
 	answer *storehttp.Answer

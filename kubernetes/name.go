@@ -10,8 +10,8 @@ import (
 const hashedPrefix = "pawl-"
 
 // leaseName returns the name of key's Lease. A key that is a valid Lease name is used unchanged, so
-// that other programs can find it. Any other key is hashed. So is a key that looks like a hashed name,
-// or it could share a Lease with another key.
+// that other programs can find the Lease. Any other key is hashed. A key that looks like a hashed name
+// is hashed too, because it could otherwise share a Lease with another key.
 func leaseName(key string) string {
 	if kubename.IsLease(key) && !looksHashed(key) {
 		return key

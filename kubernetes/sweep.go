@@ -44,8 +44,9 @@ type sweeper struct {
 
 func newSweeper(a *api) *sweeper { return &sweeper{api: a, last: time.Now()} }
 
-// wrote is called after a write, and starts a sweep if one is due. date is the server's time, and
-// created says whether the write created a Lease.
+// wrote is called after each write. If a sweep (the deletion of unused Leases) is due, wrote starts
+// it. The argument date is the server's time, and the argument created says whether the write created
+// a Lease.
 func (s *sweeper) wrote(date time.Time, created bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,9 +78,10 @@ func (s *sweeper) wrote(date time.Time, created bool) {
 	}()
 }
 
-// sweep deletes the Leases that are unused at date. It deletes them one at a time, plus two
-// concurrently for each Lease that the backend has created since the sweep began. It therefore keeps
-// up with any number of goroutines, while an idle client sends no burst of requests.
+// sweep deletes the Leases that are unused at date, the server's time. By default it deletes one at a
+// time, so that an idle client sends no burst of requests. Each Lease that the backend creates during
+// the sweep allows two extra deletions to run concurrently. The sweep therefore keeps up with any
+// number of goroutines that create Leases.
 func (s *sweeper) sweep(ctx context.Context, date time.Time) {
 	extra := 0
 	for p, err := range s.api.pages(ctx, fmt.Sprintf("%s,%s<%d", madeLabel, untilLabel, date.Unix())) {

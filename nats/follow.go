@@ -18,16 +18,18 @@ import (
 //
 // The bucket could republish each write instead, but then every waiter would get every record.
 const (
-	distant    = 2 * time.Millisecond // sending the requests early pays off only if a round trip takes at least this long
-	followPart = 8                    // they are sent 1/followPart of a round trip after the write
+	distant    = 2 * time.Millisecond // sending the wake-up and the deadline check early pays off only if a round trip takes at least this long
+	followPart = 8                    // those two requests are sent 1/followPart of a round trip after the write
 )
 
 // A distance tracks the shortest recent round trip to the server, in nanoseconds.
 type distance struct{ least atomic.Int64 }
 
-// pays records a round-trip time, and reports whether the requests that follow a write should be sent
-// early. They should not if the round trip took at least twice the shortest one. Most of it was then
-// spent waiting for a CPU, and extra requests would only add load.
+// pays records the round-trip time trip. It reports whether the two requests that follow a write (the
+// wake-up and the deadline check) should be sent without waiting for the write's acknowledgement.
+//
+// The result is false for a nearby server. It is also false if trip is at least twice the shortest
+// round trip: most of trip was then spent waiting for a CPU, and extra requests would only add load.
 func (d *distance) pays(trip time.Duration) bool {
 	least := time.Duration(d.least.Load())
 	if least += least / 64; least == 0 || trip < least { // let the minimum drift upwards, in case the server is now further away
@@ -37,9 +39,13 @@ func (d *distance) pays(trip time.Duration) bool {
 	return least >= distant && trip < 2*least
 }
 
-// follow starts a short timer that wakes the waiter named in w and, if w has a deadline, loads the
-// record. Call answered once the write has returned. If wait is true and that load has started,
-// answered waits for it and returns its record. Otherwise it returns a zero record.
+// follow schedules the requests that follow the write w, so that they need not wait for its
+// acknowledgement. After a short delay it wakes the waiter w.Wakes. If w has a deadline, it also loads
+// the record, so that the caller can check that the write met the deadline.
+//
+// Call the returned function answered once the write has returned. If its argument wait is true and
+// the load has started, answered waits for the load and returns the record. Otherwise it returns a
+// zero record.
 func (s *store) follow(ctx context.Context, v *view, key string, w record.Write) (answered func(wait bool) record.Record) {
 	if !v.follows {
 		return func(bool) record.Record { return record.Record{} }

@@ -79,8 +79,8 @@ func (k *claimTable) add(id string, now time.Duration) *entry {
 	return e
 }
 
-// find returns the entry for the claim ID, or nil. If the claim has ended, it also returns how, and
-// true.
+// find returns the entry for the claim ID, or nil. The bool result reports whether the claim was
+// released or lost. If it is true, the ending says which of the two happened.
 func (k *claimTable) find(id string) (*entry, ending, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

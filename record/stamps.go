@@ -8,7 +8,7 @@ import (
 // A stamp records when a claim's TTL was last restarted. Only that claim's own requests change
 // it, so a dead holder of a shared lock expires even while the other holders keep renewing.
 type stamp struct {
-	Write string        `json:"write"` // the ID of the write that created the stamp
+	Write string        `json:"write"` // the ID of the write that restarted the TTL
 	Span  time.Duration `json:"span"`  // how long the claim lasts: its TTL, or Claim.Keep after a release
 	Date  time.Time     `json:"date"`  // an upper bound on the server's time when the stamp was made; zero if unknown
 	Wall  time.Time     `json:"wall"`  // the writer's wall clock when it created the stamp; zero if unknown

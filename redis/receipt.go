@@ -68,7 +68,8 @@ func deniedAtOnce(err error) bool {
 	return failure.Code(err) == "NOPERM" && errors.Is(err, driver.ErrRefused)
 }
 
-// reserve returns the receipt for a new request on lock.
+// reserve allocates a [receipt] for a new request on the given lock. A script uses it to recognize a
+// duplicate of that request.
 func (rs *receipts) reserve(lock string) receipt {
 	rs.mu.Lock()
 	s := rs.byLock[lock]

@@ -51,8 +51,8 @@ type lock struct {
 }
 
 // Lock acquires the upload's lock. If the lock is held, Lock asks the holder to release it, and waits.
-// Afterwards it calls requestUnlock if another request asks for the lock, or if the lock is lost. In
-// both cases tusd stops the request, and keeps the data that it has received.
+// Once the lock is acquired, requestUnlock is called if another request asks for the lock, or if the
+// lock is lost. In both cases tusd stops the current request, and keeps the data that it has received.
 //
 // If ctx is done before the lock is acquired, the error is [handler.ErrLockTimeout].
 func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {

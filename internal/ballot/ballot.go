@@ -93,7 +93,7 @@ type Phase uint8
 
 const (
 	Voting     Phase = iota
-	Confirming       // a majority has granted the claim, but with different tokens, so the nodes must confirm one
+	Confirming       // a majority has granted the claim, but with different tokens, so the nodes must now confirm one common token
 	Elected
 	Ended // lost, failed or released: any claims that remain on the nodes are being released
 )

@@ -18,9 +18,12 @@ type renewal struct {
 	sent  time.Time
 }
 
-// Do waits for the claim's earlier calls, and then calls send with the newest Ref of c. It skips send
-// if an equivalent renewal was sent after this call began, and has succeeded. The returned grant's TTL
-// counts from the start of this call, so it includes the time spent waiting.
+// Do renews or downgrades the claim c by calling send. It first waits until earlier calls of Do for
+// that claim have finished, and passes send the newest Grant.Ref that they obtained.
+//
+// If an equivalent renewal was sent while this call was waiting, and has succeeded, Do reuses its
+// result and does not call send. The returned grant's TTL counts from the start of this call, so it
+// includes the time spent waiting.
 func (r *Renewals) Do(ctx context.Context, c driver.Claim, send func(context.Context, driver.Claim) (driver.Grant, error)) (driver.Grant, error) {
 	began := time.Now()
 	l, leave := r.gate.enter(ctx, c.ID, 1)

@@ -6,9 +6,9 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// The tail of a claim ID is the number after its last dot. For a claim that was acquired over HTTP,
-// the tail may begin with one of these marks, which tells any client what kind of claim it is. No
-// other tail begins with 0.
+// These marks tell any client what kind of claim an ID belongs to. If a claim was acquired over HTTP,
+// the tail of its ID (the number after the last dot) may begin with one of them. A tail without a mark
+// never begins with 0.
 const (
 	TerraformMark = "01" // followed by digests of the user and of the request
 	FleetMark     = "02" // followed by a digest of the user

@@ -8,16 +8,18 @@ import (
 	"github.com/pawlock/pawl/driver"
 )
 
-// shownTail is the number of digits of an ID's tail that may be shown publicly.
+// shownTail is how many digits of a claim ID's tail (the number after its last dot) [Veil] may show
+// publicly.
 const shownTail = 22
 
-// Veil returns a public name for the claim with the given ID. Nobody can build a handle from it, for
-// this claim or for any other of the same client. It has the form of an ID, and keeps the label and
-// the first eight digits, by which people recognize a claim.
+// Veil returns a name for the claim with the given ID that is safe to show publicly. Nobody can build
+// a handle from that name, either for this claim or for another claim of the same client. The name has
+// the form of an ID. It keeps the ID's label and the first eight digits of its client part, because
+// people recognize a claim by those.
 //
-// If id is not a pawl ID, it is the whole value that another program has stored, and only its hash is
-// shown. That value may be the secret with which the program releases its lock, or even no lock at
-// all, but somebody's session data.
+// If id is not a pawl ID, it is the whole value that another program has stored, and Veil shows only
+// its hash. That value may be the secret with which the program releases its lock. It may even be
+// unrelated to locks, such as somebody's session data.
 func Veil(id string) string {
 	p, ok := driver.ParseID(id)
 	if !ok {

@@ -9,8 +9,9 @@ import (
 	"strings"
 )
 
-// List returns one page of the object names that begin with start, and have no slash after it. Pass
-// the token "" for the first page, and then the returned next, which is empty after the last page.
+// List returns one page of the object names that begin with the prefix start, and contain no slash
+// after that prefix. For the first page, pass an empty token. For each later page, pass the result
+// next of the previous call. After the last page, next is empty.
 func (b *Bucket) List(ctx context.Context, start, token string) (names []string, next string, err error) {
 	query := "/?delimiter=%2F&list-type=2&prefix=" + escape(b.Prefix+start)
 	if token != "" {

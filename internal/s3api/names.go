@@ -35,8 +35,8 @@ func CleanPrefix(prefix string) (string, error) {
 	return clean.String(), nil
 }
 
-// CleanURL returns the canonical form of a server's or a bucket's URL. Its error message continues the
-// phrase "the URL …", and quotes no part of the URL.
+// CleanURL returns the canonical form of a server's or a bucket's URL. Its error messages have no
+// subject, so that the caller can prepend one, such as "the URL". They quote no part of the URL.
 func CleanURL(text string) (*url.URL, error) {
 	u, err := url.Parse(strings.TrimSpace(text))
 	switch {

@@ -15,12 +15,13 @@ import (
 )
 
 const (
-	// probeObjects is the number of objects among which each probe picks one at random. Cron starts
-	// many clients simultaneously, and some servers take a second for each concurrent writer of one
-	// object.
+	// probeObjects is the number of test objects. Each probe picks one of them at random, so that
+	// clients rarely share one. Cron starts many clients simultaneously, and some servers take a second
+	// for each concurrent writer of the same object.
 	probeObjects = 256
 
-	// probeRivals limits how often one call restarts because another client has used the same object.
+	// probeRivals limits how often one call of Run restarts the probe because another client has used
+	// the same test object.
 	probeRivals = 8
 
 	// throttledWrite is a lower bound on how long a write waits on a server that accepts one write a
@@ -29,27 +30,29 @@ const (
 )
 
 // A Probe finds out whether a server can store locks safely. Some servers accept a conditional write
-// but ignore its condition, and there every client would get every lock.
+// but ignore its condition. On such a server, every client would get every lock.
 //
-// A probe writes an object that is not a lock. It then sends two writes whose conditions are false,
-// and reads the object again. Each request must get a definite response.
+// A probe first writes a test object, which is not a lock. That write must succeed, which detects a
+// cache, an altered ETag, and servers that need If-Match without quotes. The probe then sends two
+// writes whose conditions are false, and reads the object again. Each request must get a definite
+// response.
 //
 // Each process runs its own probe. A result stored in the bucket could not be trusted, because the
-// server or its proxy can change. The first write, which must succeed, detects a cache, an altered
-// ETag, and servers that need If-Match without quotes.
+// server or its proxy can change.
 type Probe struct {
 	bucket    *Bucket
 	passed    atomic.Bool
 	throttled atomic.Bool   // see FoundThrottle
 	turn      chan struct{} // a semaphore of size 1, held while Run is in progress
 
-	// The remaining fields are guarded by turn. They keep the probe's progress between calls, because
-	// on a slow network no single acquire attempt may have time for all of its requests.
+	// The remaining fields are guarded by the semaphore turn. They keep the probe's progress between
+	// calls of Run, because on a slow network a single attempt to acquire a lock may be too short for
+	// all of the probe's requests.
 	next  step
 	name  string
 	old   string // the object's ETag before the probe's write
 	sent  []byte // the content of the probe's last write
-	bare  bool   // the write has been retried with old unquoted
+	bare  bool   // the write has been retried without quotes around the ETag in If-Match
 	busy  int    // how often the server was too busy for a write
 	wrote bool   // a write has succeeded; before that, a busy response is no sign of a rate limit on one object
 }
@@ -105,8 +108,10 @@ func (p *Probe) Run(ctx context.Context) error {
 	return nil
 }
 
-// FoundThrottle reports, once, whether the server was repeatedly too busy for the probe's writes.
-// Those follow each other immediately, so they hit any rate limit on the writes to one object.
+// FoundThrottle reports whether the server seems to limit the rate of writes to one object. The
+// evidence is repeated busy responses to the probe's writes, which are sent back to back and so run
+// into any such limit. Each call resets the flag that records this, so the finding is reported only
+// once.
 func (p *Probe) FoundThrottle() bool { return p.throttled.Swap(false) }
 
 var errRival = errors.New("other clients keep changing the objects that pawl uses to test the server")
@@ -139,8 +144,8 @@ func (p *Probe) write(ctx context.Context) (step, error) {
 	return (*Probe).createAgain, nil
 }
 
-// readCreated reads the new object's ETag in the same way as locks do, to test a write with If-Match
-// next.
+// readCreated reads the ETag of the test object that the probe has just created, so that the next step
+// can test a write with If-Match. It gets the ETag from a GET, as the code that acquires a lock does.
 func (p *Probe) readCreated(ctx context.Context) (step, error) {
 	o, err := p.bucket.Get(ctx, p.name)
 	if err == nil && o.ETag == "" {
@@ -151,7 +156,7 @@ func (p *Probe) readCreated(ctx context.Context) (step, error) {
 }
 
 // explainRefusal finds out why a write was rejected although its condition should have been true. If
-// the server is at fault, no lock could be renewed on it.
+// the server is at fault, it can't store locks, because it would reject their renewals too.
 func (p *Probe) explainRefusal(ctx context.Context) (step, error) {
 	o, err := p.bucket.Get(ctx, p.name)
 	switch {

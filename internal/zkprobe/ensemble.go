@@ -24,7 +24,7 @@ func (s Server) SameEnsemble(ctx context.Context, other Server, digest string) (
 			same, err = other.resumes(ctx, session)
 		}
 	}
-	return same, cmp.Or(err, end(!same)) // if other did not know the session, closing it here confirms that it had not simply expired
+	return same, cmp.Or(err, end(!same)) // if the other server did not know the session, close it on s: success proves that it had not simply expired
 }
 
 // begin opens a session that a majority knows. end hangs up, and may close the session first.

@@ -19,8 +19,8 @@ type Server func(context.Context) (net.Conn, error)
 // patience is the timeout of one query.
 const patience = 10 * time.Second
 
-// open returns a new connection, which times out after patience. It is closed when ctx is done, or
-// when end is called.
+// open returns a new connection, whose deadline is set to the query timeout (the constant patience).
+// The connection is closed when ctx is done, or when the returned function end is called.
 func (s Server) open(ctx context.Context) (c net.Conn, end func(), err error) {
 	if c, err = s(ctx); err != nil {
 		return nil, nil, err

@@ -22,7 +22,7 @@ import (
 // credentials gets access keys from an AWS SDK provider, and classifies its errors.
 type credentials struct {
 	provider aws.CredentialsProvider
-	source   *credential.Source[aws.Credentials] // used instead of provider; nil if provider is the caller's, which has its own cache
+	source   *credential.Source[aws.Credentials] // if set, it is used instead of provider; nil if the application supplied provider, which then has its own cache
 
 	mu       sync.Mutex
 	worked   bool      // guarded by mu: the provider has returned keys at least once
@@ -73,14 +73,16 @@ func trimmed(keys aws.Credentials) aws.Credentials {
 	return keys
 }
 
-// doubt handles keys that were denied a permission. It may refresh them, and reports whether different
+// doubt is called when the server has denied a permission to the access keys in the argument denied.
+// Their session may have been revoked, so doubt may fetch the keys again. It reports whether different
 // keys are now available.
 func (c *credentials) doubt(ctx context.Context, denied aws.Credentials) bool {
 	return c.source != nil && c.source.Doubt(ctx, denied)
 }
 
-// replace refreshes the keys after the server has rejected those in refused. It reports whether the
-// request should be retried, which it should if the new keys differ or are still being fetched.
+// replace fetches new access keys after the server has rejected the keys in the argument refused. It
+// reports whether the request should be retried. That is the case if the new keys differ, or are still
+// being fetched.
 func (c *credentials) replace(ctx context.Context, refused aws.Credentials) bool {
 	if c.source != nil {
 		other, late := c.source.Replace(ctx, refused)
@@ -94,7 +96,7 @@ func (c *credentials) replace(ctx context.Context, refused aws.Credentials) bool
 	c.mu.Unlock()
 	keys, err := c.get(ctx)
 	if err != nil {
-		return ctx.Err() != nil // if the new keys are only late, the caller must report the timeout, because the rejection would be final
+		return ctx.Err() != nil // if ctx ended during the fetch, retry, so that the caller gets a timeout instead of the rejection, which would count as permanent
 	}
 	return keys.AccessKeyID != refused.AccessKeyID || keys.SecretAccessKey != refused.SecretAccessKey || keys.SessionToken != refused.SessionToken
 }

@@ -66,8 +66,9 @@ func newSource(u *storeurl.URL, first aws.CredentialsProvider) *credential.Sourc
 	}, true)
 }
 
-// A process runs a credential_process. It replaces the SDK's provider, which would let the command
-// prompt in the middle of a job, and consume the job's standard input.
+// A process is a credentials provider that runs a profile's credential_process command. It replaces
+// the SDK's own provider, under which the command could prompt in the middle of a job, and consume the
+// job's standard input.
 type process struct{ command string }
 
 var logins = credential.Logins[aws.Credentials]{Expires: func(keys aws.Credentials) time.Time { return keys.Expires }}
@@ -116,8 +117,8 @@ func (p *process) inPlaceOf(provider aws.CredentialsProvider) aws.CredentialsPro
 	return provider
 }
 
-// A roleClient assumes a role. If the role's source_profile has a credential_process, it uses process
-// to run it.
+// A roleClient assumes an IAM role. If the role's source_profile has a credential_process, the
+// roleClient runs that command with pawl's provider ([process]) instead of the SDK's.
 type roleClient struct {
 	next    stscreds.AssumeRoleAPIClient
 	process *process

@@ -18,8 +18,8 @@ const (
 	yieldEvery = 5 * time.Second
 )
 
-// A Head describes a semaphore's first waiter, if it has room. The zero value means that there is
-// none.
+// A Head describes a semaphore's first waiter, if enough capacity is free to grant its claim. The zero
+// value means that there is no such waiter.
 type Head struct {
 	ID        string
 	Weight    int

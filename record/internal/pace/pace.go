@@ -20,8 +20,9 @@ type Policy interface {
 	Saw(now time.Time, serial uint64)
 	// Swapped records the outcome of a swap.
 	Swapped(now time.Time, s Swap)
-	// Throttle records how often the server was too busy for a swap, although it served reads. won says
-	// whether the swap succeeded in the end.
+	// Throttle records how often the server rejected one swap as too busy while it still served reads.
+	// The argument answers is the number of those rejections. The argument won says whether the swap
+	// succeeded in the end.
 	Throttle(now time.Time, answers int, won bool)
 
 	// Before is called before an attempt, and returns one Advice for each request of batch. It
@@ -34,11 +35,11 @@ type Policy interface {
 	InOrder(now time.Time, k Key, h Head) bool
 	// Retry returns the delay before retrying the requests that After did not delay.
 	Retry(now time.Time, f Failure) time.Duration
-	// NextAcquire returns the time until which acquires wait, so that other clients can write the
-	// record.
+	// NextAcquire returns the earliest time at which this client should send its next acquire. The
+	// delay gives other clients a chance to write the record.
 	NextAcquire() time.Time
-	// Busy reports whether the key is written almost continuously, as seen by a client whose loads have
-	// the round-trip time trip.
+	// Busy reports whether the key is written almost continuously. That is judged relative to the
+	// argument trip, the round-trip time of this client's loads.
 	Busy(trip time.Duration) bool
 	// Throttled reports whether the server seems to accept only one write a second to the key.
 	Throttled(now time.Time) bool
@@ -62,14 +63,15 @@ type policy struct {
 type Key struct {
 	Claims, Bytes int
 	Holders       int           // the number of holders that may still renew
-	Others        []Hold        // those holders that have not expired, and belong to other clients
+	Others        []Hold        // the unexpired holders that may still renew, and belong to other clients
 	Clock         time.Duration // the store's time, as a duration since 1970
 	Quiet         time.Duration // the time since the last write
 	Trip          time.Duration // the round-trip time of the last load
 	Rival         time.Time     // when a load last showed that another client had written the record
 }
 
-// A Hold has one holder's time since its grant, its time until expiry, and its TTL.
+// A Hold describes one holder of a key. Age is the time since its grant, and Left is the time until it
+// expires.
 type Hold struct{ Age, Left, TTL time.Duration }
 
 // A Swap is a conditional write to which the store has responded.
@@ -102,7 +104,7 @@ type Request struct {
 
 	Queue  bool // the claim joins the queue if it can't be granted
 	Room   bool // the claim could be granted, according to the client's cached record
-	Stored bool // that record already has the claim
+	Stored bool // the client's cached record already contains the claim
 	Place  int  // the claim's position in the queue; 1 is next
 }
 

@@ -42,9 +42,9 @@ const (
 	yieldTrips = 4
 )
 
-// makeWay delays this client's next acquire by a few round trips, if its swap has just freed the key
-// and other clients use the key too. Those need a load and a swap to join the queue, while this client
-// needs only a swap. Without the delay, a loop that locks and unlocks would always win.
+// makeWay delays this client's next acquire by a few round trips, if the swap s has just freed the key
+// and other clients use the key too. The other clients need a load and a swap to join the queue, while
+// this client needs only a swap. Without the delay, a loop that locks and unlocks would always win.
 func (p *policy) makeWay(now time.Time, s Swap) {
 	if trip := now.Sub(s.Sent); s.Freed && now.Sub(s.Rival) < min(rivalTrips*trip, time.Second) {
 		p.nextAcquire = now.Add(min(yieldTrips*trip, maxPause))

@@ -164,8 +164,8 @@ func (e *advised) Unwrap() error { return e.err }
 // Advised tells the CLI not to shorten the error.
 func (*advised) Advised() {}
 
-// Refused wraps err in driver.ErrRefused, which says that the request had no effect. An error that
-// already has a final classification is returned unchanged.
+// Refused wraps err in driver.ErrRefused, which says that the request had no effect. It returns err
+// unchanged if err already matches ErrRefused, or is permanent according to [driver.Final].
 func Refused(err error) error {
 	if errors.Is(err, driver.ErrRefused) || driver.Final(err) {
 		return err
