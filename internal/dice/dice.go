@@ -1,6 +1,6 @@
-// Package dice provides the random numbers for the pauses with which competing clients avoid each
-// other. A simulation that must be repeatable supplies its own source. That source is passed in the
-// context, so that neither options nor global variables are needed.
+// Package dice provides the random numbers for backoff jitter, which keeps competing clients from
+// retrying together. A simulation that must be repeatable supplies its own source. That source is
+// passed in the context, so that neither options nor global variables are needed.
 package dice
 
 import (
