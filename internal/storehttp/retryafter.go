@@ -11,14 +11,16 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// A retryAfter is the pause that the server has asked of all requests of a client.
+// A retryAfter is the pause that a server has requested with the header Retry-After. It applies to all
+// requests of a client.
 type retryAfter struct {
 	mu           sync.Mutex // guards the rest
-	busy         *Answer    // which has asked last
+	busy         *Answer    // // the latest response that requested a pause
 	since, until time.Time
 }
 
-// note begins the pause that a names, and reports whether it names one.
+// note starts or extends the pause if the response a has a Retry-After header, and reports whether it
+// has one.
 func (r *retryAfter) note(a *Answer) bool {
 	d, named := a.retryAfter()
 	r.mu.Lock()
@@ -30,7 +32,8 @@ func (r *retryAfter) note(a *Answer) bool {
 	return named
 }
 
-// end ends a pause that began before sent, because the server has served a request of that time.
+// end is called when the server has served a request that was sent at the given time. It ends the
+// pause, if the pause began before that time.
 func (r *retryAfter) end(sent time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -39,7 +42,8 @@ func (r *retryAfter) end(sent time.Time) {
 	}
 }
 
-// left returns for how long a request has to wait, and the answer that says so. That is nil if it need not.
+// left returns how long a request has to wait, and the response that requested the pause. The response
+// is nil if the request need not wait.
 func (r *retryAfter) left(ctx context.Context) (time.Duration, *Answer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -54,7 +58,11 @@ func (r *retryAfter) left(ctx context.Context) (time.Duration, *Answer) {
 	return d, r.busy
 }
 
-// await does not look again after its sleep, or the answers to other requests could keep a holder waiting.
+// await delays a request for as long as [retryAfter.left] says. It returns [driver.ErrRefused] if ctx
+// does not last that long.
+//
+// It sleeps only once, even if the pause is extended meanwhile. Otherwise the responses to other
+// requests could keep a holder's request waiting.
 func (r *retryAfter) await(ctx context.Context) error {
 	d, busy := r.left(ctx)
 	if busy == nil {

@@ -9,9 +9,12 @@ import (
 	"net"
 )
 
-// SameEnsemble reports whether other belongs to the ensemble of s, or is s under another name.
-// An ensemble has no ID, but only its own servers can resume its sessions. It changes no node.
-// After an error the answer is unknown. The digest is USER:PASSWORD, or empty.
+// SameEnsemble reports whether the server other belongs to the same ensemble as s, or is s under
+// another name. If it returns an error, the answer is unknown. The argument digest is the login, as
+// USER:PASSWORD, or empty.
+//
+// An ensemble has no ID, but only its own servers can resume its sessions. SameEnsemble therefore
+// opens a session on s, and tries to resume it on the other server. It changes no znode.
 func (s Server) SameEnsemble(ctx context.Context, other Server, digest string) (bool, error) {
 	session, end, err := s.begin(ctx, digest)
 	if err != nil {
@@ -19,7 +22,8 @@ func (s Server) SameEnsemble(ctx context.Context, other Server, digest string) (
 	}
 	same, err := other.resumes(ctx, session)
 	if err == nil && !same {
-		// A leader answers that alone, also if it is cut off and the others have elected a new one.
+		// A leader looks up a session without asking its peers, even if it is cut off and they have
+		// elected a new leader. So make sure that the other server is up to date, and ask again.
 		if err = other.catchUp(ctx, digest); err == nil {
 			same, err = other.resumes(ctx, session)
 		}
@@ -27,7 +31,8 @@ func (s Server) SameEnsemble(ctx context.Context, other Server, digest string) (
 	return same, cmp.Or(err, end(!same)) // if the other server did not know the session, close it on s: success proves that it had not simply expired
 }
 
-// begin opens a session that a majority knows. end hangs up, and may close the session first.
+// begin opens a session that a majority of the ensemble knows. The returned function end closes the
+// connection. If its argument is true, it closes the session first.
 func (s Server) begin(ctx context.Context, digest string) (session login, end func(closes bool) error, err error) {
 	c, hangUp, err := s.open(ctx)
 	if err != nil {
@@ -65,7 +70,7 @@ func appendText(b []byte, text string) []byte {
 	return append(binary.BigEndian.AppendUint32(b, uint32(len(text))), text...)
 }
 
-// catchUp returns when s has all that its ensemble has done before the call.
+// catchUp returns once s has applied all transactions that its ensemble committed before the call.
 func (s Server) catchUp(ctx context.Context, digest string) error {
 	_, end, err := s.begin(ctx, digest)
 	if err != nil {
@@ -74,7 +79,7 @@ func (s Server) catchUp(ctx context.Context, digest string) error {
 	return end(true)
 }
 
-// resumes reports whether s knows a session, and then closes that.
+// resumes reports whether s can resume the given session. If so, it closes the session.
 func (s Server) resumes(ctx context.Context, session login) (bool, error) {
 	c, hangUp, err := s.open(ctx)
 	if err != nil {
