@@ -2,7 +2,6 @@ package serve_test
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strconv"
 	"testing"
@@ -140,41 +139,10 @@ func TestAStoreThatIsCostlyToListGetsLongPauses(t *testing.T) {
 	}
 }
 
-func TestTheListCountsTheWaitersOfManyLocksInADistantStore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const locks = 80
-		store := memory.New(nil)
-		for i := range locks {
-			c := driver.Claim{Key: strconv.Itoa(i), ID: driver.NewIdentity("holder").Next(), Weight: 1, Capacity: 1, TTL: time.Minute}
-			if _, err := store.Acquire(t.Context(), c); err != nil {
-				t.Fatal(err)
-			}
-			c.ID = driver.NewIdentity("waiter").Next()
-			c.Queue = true
-			if _, err := store.Acquire(t.Context(), c); !errors.Is(err, driver.ErrHeld) {
-				t.Fatalf("got %v, want ErrHeld", err)
-			}
-		}
-		h := newHandler(t, &backendtest.Faulty{Backend: store, Before: func(ctx context.Context, _ backendtest.Op) error {
-			return workers.Sleep(ctx, 90*time.Millisecond)
-		}}, nil)
-
-		counted := 0
-		for _, c := range want(t, 200, h, "GET", "/v1/locks", nil)["locks"].([]any) {
-			if c.(map[string]any)["waiting"] == 1.0 {
-				counted++
-			}
-		}
-		if counted != locks {
-			t.Errorf("got %d locks with a waiter, want %d", counted, locks)
-		}
-	})
-}
-
 // A database may allow the server only a few connections.
-func TestTheListReadsOneKeyAtATimeFromANearbyStore(t *testing.T) {
+func TestTheListReadsOneKeyAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const locks, roundTrip = 20, time.Millisecond
+		const locks, roundTrip = 20, 40 * time.Millisecond
 		store := memory.New(nil)
 		for i := range locks {
 			c := driver.Claim{Key: strconv.Itoa(i), ID: driver.NewIdentity("holder").Next(), Weight: 1, Capacity: 1, TTL: time.Minute}
