@@ -3,6 +3,7 @@ package supervise
 import (
 	"errors"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -17,8 +18,9 @@ import (
 type workerTree struct {
 	processTree // for what no test calls
 	exited      chan struct{}
-	stoppedAt   time.Time // zero while the worker runs
-	signals     int       // how many Signal has sent
+	stoppedAt   time.Time      // zero while the worker runs
+	signals     int            // how many Signal has sent
+	survivors   []proc.Process // what Stop returns
 }
 
 func newWorkerTree() *workerTree { return &workerTree{exited: make(chan struct{})} }
@@ -40,7 +42,7 @@ func (w *workerTree) Ended() (proc.Exit, bool) {
 
 func (w *workerTree) Stop(syscall.Signal, <-chan time.Time) []proc.Process {
 	w.stoppedAt = time.Now()
-	return nil
+	return w.survivors
 }
 
 // startWorker returns a job with a workerTree, whose lease nobody renews.
@@ -111,6 +113,18 @@ func TestTheSignalOfOnLostIsSentOnce(t *testing.T) {
 
 		if err := m.superviseUntilExit(false); !errors.Is(err, ErrLost) || tree.signals != 1 {
 			t.Errorf("got %v and %d signals, want ErrLost and 1", err, tree.signals)
+		}
+	})
+}
+
+func TestALossDoesNotSayThatASurvivorHasStopped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, tree, _ := startWorker(t)
+		tree.survivors = []proc.Process{{PID: 7, Name: "worker"}}
+
+		err := m.superviseUntilExit(false)
+		if said := m.said.String(); !errors.Is(err, ErrLost) || !strings.Contains(said, "it may still be running without the lock") {
+			t.Errorf("got %v and %q, want ErrLost, and that the worker may still run", err, said)
 		}
 	})
 }
