@@ -17,7 +17,9 @@ import (
 // The first member in the URL accepts connections, but never responds.
 func TestShortCommandsWithAFrozenMemberOfEtcd(t *testing.T) {
 	t.Parallel()
-	members := testserver.StartEtcd(t, testserver.EtcdOptions{Members: 3, Current: true})
+	// The cluster needs both of the other members. If one of them froze for longer than the election
+	// timeout, the leader would change, and a command with -n would rightly fail.
+	members := testserver.StartEtcd(t, testserver.EtcdOptions{Members: 3, Current: true, Args: []string{"--election-timeout", "5000"}})
 	addrs := []string{members[0].Addr, members[1].Addr, members[2].Addr}
 	members[0].Stop()
 	for _, addr := range addrs[1:] {
