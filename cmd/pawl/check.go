@@ -62,7 +62,10 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 	holder := os.Getenv("PAWL_HOLDER")
 	ofRun := one.Holder == holder
 	if !other {
-		ofRun = holder != "" && !f.given() // if a handle is given, PAWL_LOCK may have been set by acquire --export, and not by an enclosing run
+		// PAWL_LOCKS has no entry for key, so only PAWL_HOLDER and PAWL_LOCK can show an enclosing run.
+		// Don't rely on them if a handle is given: pawl acquire --export also sets PAWL_LOCK, together
+		// with PAWL_HANDLE.
+		ofRun = holder != "" && !f.given()
 	}
 	if ofRun && os.Getenv("PAWL_LOCK") == key {
 		token, err := strconv.ParseUint(os.Getenv("PAWL_FENCE"), 10, 64)

@@ -128,9 +128,10 @@ func (p *program) completeRun(cmd *cobra.Command, args []string, begun string) (
 	return programs(begun), cobra.ShellCompDirectiveDefault
 }
 
-// typed returns the words after LOCK as the user typed them, up to the word being completed. When a
-// flag's value is being completed, cobra removes that flag from the argument words, so typed appends
-// the flag again. For the form --flag=value, it also sets *begun to the part after the "=".
+// typed returns the words after LOCK as the user typed them, up to the word being completed. Its argument
+// words is cobra's version of that list. When a flag's value is being completed, cobra leaves that flag
+// out, so typed appends it again. For the form --flag=value, typed also sets *begun to the part after the
+// "=".
 func (p *program) typed(words []string, begun *string) []string {
 	n := len(p.args)
 	if n < 2 {

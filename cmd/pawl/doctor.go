@@ -18,8 +18,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// examination is the time limit for pawl doctor. An unresponsive server costs several request
-// timeouts.
+// examination is the time limit for pawl doctor. It is this long because the checks of an unresponsive
+// server take several request timeouts.
 const examination = time.Minute
 
 func (p *program) doctorCommand() *cobra.Command {

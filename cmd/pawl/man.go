@@ -37,7 +37,8 @@ func (p *program) manCommand() *cobra.Command {
 // writePages writes the man pages of cmd and all its subcommands to dir.
 func writePages(cmd *cobra.Command, dir string) error {
 	name := filepath.Join(dir, pageName(cmd)+".1")
-	_ = inuse.Retry(context.Background(), func() error { return os.Remove(name) }) // remove it first, because it may be a link that another user has planted
+	// Remove an existing file first, because it may be a link that another user has planted.
+	_ = inuse.Retry(context.Background(), func() error { return os.Remove(name) })
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
 	if err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 // An outerLock is an entry of PAWL_LOCKS: a lock that an enclosing pawl run holds.
 type outerLock struct {
 	Lock    string `json:"lock"`
-	Mode    string `json:"mode"` // x, or s if it is shared
+	Mode    string `json:"mode"` // "x" for exclusive, or "s" for shared
 	Holder  string `json:"holder"`
 	Fence   uint64 `json:"fence"`
 	Backend string `json:"backend"` // the store's URL, without a password

@@ -17,8 +17,8 @@ import (
 const removed = "removed-by-scrub-env"
 
 // scrub returns environ without store passwords. A nested pawl that runs in the scrubbed environment
-// either uses the same store as it would have without scrubbing, or fails. The argument used is the
-// URL of this run's store.
+// either uses the same store as it would have without scrubbing, or fails. The second argument is the URL
+// of this run's store.
 func scrub(environ []string, used *storeurl.URL) []string {
 	environ, postgres := slices.Clone(environ), used.Scheme == "postgres"
 	for i, entry := range environ {
@@ -28,7 +28,9 @@ func scrub(environ []string, used *storeurl.URL) []string {
 		}
 	}
 	secrets := open.Secrets()
-	if postgres { // with any other store, the PG variables are not pawl's, and a command such as pg_dump may need them
+	// Remove the PG variables only if the store is PostgreSQL. With any other store they are not pawl's,
+	// and a command such as pg_dump may need them.
+	if postgres {
 		secrets = append(secrets, "PGPASSWORD", "PGSSLPASSWORD")
 	}
 	return slices.DeleteFunc(environ, func(entry string) bool {

@@ -20,7 +20,8 @@ func (p *program) suggest(command, key string, flags ...string) string {
 // command would use a different store. The result contains no password, and omits --password-command,
 // which may contain one.
 func (p *program) storeFlags() (flags []string) {
-	if p.values == nil || p.wasTyped("url") { // before the settings are applied, all values come from the command line
+	// p.values is nil until the settings are applied. Until then, every value is from the command line.
+	if p.values == nil || p.wasTyped("url") {
 		for _, raw := range p.urls {
 			flags = append(flags, "--url", p.withoutPassword(raw))
 		}

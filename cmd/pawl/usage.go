@@ -92,9 +92,8 @@ func (p *program) oneDash(cmd *cobra.Command) string {
 	return ""
 }
 
-// insteadOfFlag returns advice for a user who has typed a flag of another tool, such as flock or
-// timeout. The result meant is the name of a pawl flag, and the advice applies only to the commands
-// that have that flag.
+// insteadOfFlag returns advice for a user who has typed a flag of another tool, such as flock or timeout.
+// The first result names a pawl flag: the advice applies only to the commands that have that flag.
 func insteadOfFlag(typed string) (meant, advice string) {
 	switch typed {
 	case "--timeout":

@@ -133,7 +133,7 @@ func (s *store) openForAnotherClient(ctx context.Context, lay func() *verify.Wir
 	return withRelogin(b, s.password), nil
 }
 
-// shared wraps a backend that several users share, and ignores their calls of Close.
+// shared wraps a backend that several simulated clients share, and ignores their calls of Close.
 type shared struct{ driver.Backend }
 
 // Close implements driver.Backend.
@@ -188,8 +188,8 @@ type verifyResult struct {
 	FirstFence uint64          `json:"first_fence"`
 	LastFence  uint64          `json:"last_fence"`
 	Refused    int             `json:"refused_writes"` // writes that were rejected for a stale token
-	Forgotten  int             `json:"forgotten"`      // locks that the store took from their holders
-	Left       int             `json:"left"`           // claims that are still in the store
+	Forgotten  int             `json:"forgotten"`      // locks that the store took from their holders before the TTL expired
+	Left       int             `json:"left"`           // claims that remain in the store, although they were released or should have expired
 	Faults     faultsJSON      `json:"faults"`
 	Violations []violationJSON `json:"violations"`
 }

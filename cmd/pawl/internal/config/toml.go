@@ -52,7 +52,7 @@ func decodeTOML(text string) (map[string]any, error) {
 // checkLimits rejects a text that would be too expensive to decode. It does not check the syntax,
 // which is left to the decoder.
 func checkLimits(text string) error {
-	var depth, dots, entries, name int // name is the offset at which the current name begins
+	var depth, dots, entries, name int // name is the offset at which the current key or table name begins
 	inValue := false
 	for i := 0; i < len(text); i++ {
 		c := text[i]
@@ -109,8 +109,9 @@ func endOfString(text string, i int) int {
 	return len(text) - 1
 }
 
-// pasted returns advice for a syntax error on the given line, or "" if it has no advice. It looks
-// first for characters that copying from a web page or an editor leaves behind.
+// pasted returns advice for a syntax error in the line of text with the given number, or "" if it has no
+// advice. It looks first for what pasting from a web page or an editor leaves behind, such as curly
+// quotes.
 func pasted(text string, number int) string {
 	for line := range strings.Lines(text) {
 		switch number--; {

@@ -14,8 +14,8 @@ func Trim(s string) string {
 	return strings.TrimFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) })
 }
 
-// Unquote trims s, and removes a pair of quotes around it. Docker keeps such quotes in the values of
-// an env file.
+// Unquote trims s, and removes a pair of quotes around it. Such quotes can come from an env file, because
+// Docker keeps them as part of the value.
 func Unquote(s string) string {
 	s = Trim(s)
 	if last := len(s) - 1; last > 1 && strings.ContainsAny(s[:1], `"'`) && strings.IndexByte(s[1:], s[0]) == last-1 {
@@ -24,8 +24,8 @@ func Unquote(s string) string {
 	return s
 }
 
-// Path trims and unquotes a path. If a file with the exact name exists, the name is unchanged, because
-// that file may already hold state.
+// Path trims and unquotes a path. If a file exists under the name exactly as given, Path returns the name
+// unchanged, because that file may already hold state.
 func Path(name string) string {
 	if _, err := os.Lstat(name); err == nil || Trim(name) == "" {
 		return name

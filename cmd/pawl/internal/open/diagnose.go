@@ -27,7 +27,7 @@ func DiagnoseConnection(ctx context.Context, u *storeurl.URL, limit time.Duratio
 	}
 	config, err := u.TLS.Config()
 	if err != nil {
-		return nil // Open has already returned that error
+		return nil // opening the store has already reported this error
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -28,7 +28,7 @@ func Stores() []doctor.Store {
 	}
 }
 
-// Default returns the store that is used without a URL.
+// Default returns the URL of the store that pawl uses if the user has chosen none.
 func Default() (*storeurl.URL, error) { return file.Default() }
 
 // Parse parses the URL of any kind of store. Its errors never contain a password.

@@ -92,7 +92,7 @@ func Ordinal(n int) string {
 	return strconv.Itoa(n) + suffix
 }
 
-// Count returns n followed by the noun thing if n is 1, and by plural otherwise.
+// Count returns n followed by the singular or the plural of a noun, such as "1 lock" or "2 locks".
 func Count(n int, thing, plural string) string {
 	if n == 1 {
 		return "1 " + thing

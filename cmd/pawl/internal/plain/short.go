@@ -23,7 +23,8 @@ func Sprintf(format string, args ...any) string {
 }
 
 func shorten(text string) string {
-	const longest, kept = 2000, 250 // in bytes: the longest line that stays whole, and how much of each end of a longer one is kept
+	// A line of more than "longest" bytes keeps only its first and its last "kept" bytes.
+	const longest, kept = 2000, 250
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
 		if len(line) > longest {

@@ -31,7 +31,9 @@ func (e Exit) Die() {
 		_ = syscall.Setrlimit(syscall.RLIMIT_CORE, &syscall.Rlimit{})
 		signal.Reset(e.Signal)
 		if syscall.Kill(os.Getpid(), e.Signal) == nil {
-			time.Sleep(time.Second) // wait, because another thread may get the signal; if it is ignored, exit below
+			// The signal may be delivered to another thread, so give it time to kill the process. If the
+			// signal is ignored, os.Exit below ends the process instead.
+			time.Sleep(time.Second)
 		}
 	}
 	os.Exit(e.Code)

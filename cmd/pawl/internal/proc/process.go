@@ -7,7 +7,7 @@ import "slices"
 // A Process is a member of a [Tree].
 type Process struct {
 	PID  int    // negative for a whole process group, whose members the system does not list
-	Name string // of its executable, as the kernel has it; foreign text. Empty if the system hides the process
+	Name string // the executable's name, from the kernel; untrusted text. Empty if the system hides the process
 
 	started uint64 // its start time, which distinguishes it from a later process with the same PID
 	parent  int    // 0 if unknown

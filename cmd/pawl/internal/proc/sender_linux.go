@@ -8,18 +8,22 @@ import (
 	"unsafe"
 )
 
-// A Ctrl-C sends INT to this process and to the command, and kill sends it to this
-// process alone. The kernel tells a signal handler which of the two it was, but Go's
-// handler does not pass that on. So a handler of our own, note in assembly, runs before
-// Go's: it marks a signal that a process has sent, and goes on to Go's handler.
-// A separate process group for the command would break pipes into less, password prompts, and
-// Ctrl-C in scripts. signalfd does not work with Go's threads.
+// These variables let pawl find out whether a signal came from the terminal. Ctrl-C sends SIGINT to both
+// this process and the command, so pawl must not forward it. kill sends SIGINT to this process alone, so
+// pawl must forward it.
 //
-// The handlers of signals belong to the whole process, and so do these variables.
+// The kernel tells a signal handler where the signal came from, but Go's handler does not pass that on.
+// pawl therefore installs its own handler, the assembly function "note". If a process has sent the signal,
+// that handler records the fact in the array "sent". It then jumps to Go's handler.
+//
+// Two alternatives don't work. A separate process group for the command would break pipes into less,
+// password prompts, and Ctrl-C in scripts. signalfd does not work with Go's threads.
+//
+// The variables are global because signal handlers belong to the whole process.
 var (
 	sent        [65]uint32 // by signal number: 1 if a process, and not the terminal, has sent the signal
 	goHandler   uintptr
-	noteAddress uintptr // the address of note, the signal handler in assembly
+	noteAddress uintptr // the address of the assembly function "note"
 )
 
 // An action is the kernel's struct sigaction.
@@ -30,9 +34,8 @@ type action struct {
 	mask     uint64
 }
 
-// noteSender installs the assembly function note as the handler for s. That handler records whether a
-// process has sent the signal, which [typed] needs to know. Go's handler for s must already be
-// installed.
+// noteSender installs the assembly function "note" as the handler for s. That handler records whether a
+// process has sent the signal, which [typed] needs to know. Go's handler for s must already be installed.
 func noteSender(s syscall.Signal) {
 	var a action
 	size := unsafe.Sizeof(a.mask)

@@ -16,18 +16,18 @@ const WarnsBeforeKill = true
 // SignalName returns a name such as SIGTERM, or "" if s has none.
 func SignalName(s syscall.Signal) string { return unix.SignalName(s) }
 
-// Catch returns a channel that receives the signals that pawl forwards to a command, and the signals
-// in the argument more.
+// Catch returns a channel that receives the signals that pawl forwards to a command, and any signals that
+// the caller passes in addition.
 //
-// If this process was started with SIGHUP or SIGINT ignored, that signal stays ignored, because nohup
-// must keep working for this process and its command. Most other signals are caught even if they were
-// ignored, because the Go runtime does not remember that they were.
+// If this process was started with SIGHUP or SIGINT ignored, that signal stays ignored, because nohup must
+// keep working for this process and its command. Most other signals are caught even if this process was
+// started with them ignored, because the Go runtime does not remember that.
 func Catch(more ...os.Signal) <-chan os.Signal {
 	signals := make(chan os.Signal, 64)
 	for _, s := range append(more,
 		syscall.SIGTERM, syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT,
 		syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGCONT, syscall.SIGWINCH,
-		syscall.SIGALRM, // an alarm that was set before exec is delivered to pawl, but meant for the command
+		syscall.SIGALRM, // an alarm set before pawl was executed fires in pawl, but is meant for the command
 	) {
 		if signal.Ignored(s) {
 			continue
@@ -50,7 +50,7 @@ func fromKeys(s syscall.Signal) bool {
 // A second INT makes Terraform abort without cleaning up.
 type Relay struct {
 	Tree  *Tree
-	Typed bool // the command was started in pawl's process group, which has a terminal
+	Typed bool // the command gets Ctrl-C directly: it was started in pawl's process group, which has a terminal
 }
 
 // Pass forwards s to the command, unless the command has also received it from the terminal.

@@ -20,7 +20,7 @@ const (
 // A Password is the last answer of a source that is too costly to ask for each connection.
 type Password struct {
 	ask    func(context.Context) (string, error)
-	ctx    context.Context // Close cancels it
+	ctx    context.Context // passed to ask; cancelled by Close
 	cancel context.CancelFunc
 
 	mu       sync.Mutex

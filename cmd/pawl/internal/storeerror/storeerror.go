@@ -97,10 +97,11 @@ func Reason(err error) string {
 		return "i/o timeout" + at
 	case errors.As(err, &operation) && errors.As(err, &number):
 		return strings.TrimSuffix(number.Error(), ".") + at // Windows writes whole sentences
-	case errors.As(err, &operation) && !errors.Is(err, fs.ErrPermission): // a permission error continues below, to keep its advice
+	// A permission error skips this case, so that the code below can add advice to it.
+	case errors.As(err, &operation) && !errors.Is(err, fs.ErrPermission):
 		return operation.Err.Error() + at
 	}
-	text := strings.TrimSuffix(strings.Join(strings.Fields(err.Error()), " "), ".") // some errors have several lines
+	text := strings.TrimSuffix(strings.Join(strings.Fields(err.Error()), " "), ".") // join the lines of a multi-line error
 	for _, kind := range []error{driver.ErrRefused, driver.ErrUnsupported, fs.ErrPermission} {
 		text = strings.TrimPrefix(text, kind.Error()+": ") // the exit code already conveys the kind of error
 	}

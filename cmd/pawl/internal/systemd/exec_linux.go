@@ -15,10 +15,10 @@ import (
 // execWord is the first argument of a pawl process whose only job is to exec the command.
 const execWord = "exec-with-own-pid"
 
-// withOwnPID wraps c, so that the environment variables named in variables contain the command's own
-// process ID. The ID is unknown before the fork, and Go runs no code between fork and exec. The
-// wrapper is therefore a second pawl process, which sets the variables and then execs c. It is started
-// as /proc/self/exe, which is this binary even after an upgrade.
+// withOwnPID wraps c, so that each of the given environment variables contains the command's own process
+// ID. The ID is unknown before the fork, and Go runs no code between fork and exec. The wrapper is
+// therefore a second pawl process, which sets the variables and then execs c. The wrapper is started as
+// /proc/self/exe, which is this binary even after an upgrade.
 func withOwnPID(c proc.Command, variables []string) proc.Command {
 	if len(variables) > 0 {
 		c.Args = append([]string{"pawl", execWord, strings.Join(variables, ","), c.Path}, c.Args...)
@@ -38,8 +38,9 @@ func Exec(args []string) error {
 	for name := range strings.SplitSeq(args[1], ",") {
 		env = append(without(env, name), name+"="+strconv.Itoa(os.Getpid()))
 	}
-	// The command must die with the parent pawl process. Only the main thread has inherited the
-	// parent-death signal, and exec keeps only the calling thread, so set it on this thread.
+	// The command must die with the parent pawl process, so it needs a parent-death signal. That is a
+	// setting of each thread, and only the main thread has inherited it. Exec keeps only the calling
+	// thread, which may be a different one, so set the signal again on the calling thread.
 	runtime.LockOSThread()
 	err := unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(syscall.SIGKILL), 0, 0, 0)
 	if err == nil {

@@ -85,7 +85,7 @@ func (r *relay) pass() {
 }
 
 func parseControl(control []byte) (sender *unix.Ucred, files []int) {
-	messages, _ := unix.ParseSocketControlMessage(control) // can't fail, because the kernel wrote them
+	messages, _ := unix.ParseSocketControlMessage(control) // can't fail, because the kernel wrote these messages
 	for _, m := range messages {
 		if credentials, err := unix.ParseUnixCredentials(&m); err == nil {
 			sender = credentials
@@ -103,8 +103,9 @@ func trusted(sender *unix.Ucred) bool {
 	return sender != nil && (sender.Uid == 0 || int(sender.Uid) == os.Getuid() || proc.Descends(int(sender.Pid)))
 }
 
-// withoutMainPID drops the lines that name another main process. pawl has to stay the main
-// process, because systemd must wait until it has released the lock.
+// withoutMainPID returns message without its MAINPID lines, which would make another process the service's
+// main process. pawl has to stay the main process, because systemd must wait until pawl has released the
+// lock.
 func withoutMainPID(message []byte) (kept []byte) {
 	for line := range bytes.Lines(message) {
 		if !bytes.HasPrefix(line, []byte("MAINPID")) {

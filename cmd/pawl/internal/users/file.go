@@ -72,8 +72,8 @@ func (l *Login) readUsers() error {
 		spellings[strings.TrimSpace(at.name)]++
 	}
 	for _, at := range lines {
-		// Trim the name, unless its spaces distinguish it from another user or --operators spells it
-		// with them.
+		// Trim the spaces around the name, with two exceptions: another line has the same name apart from
+		// its spaces, or --operators lists the name with its spaces.
 		if name := strings.TrimSpace(at.name); spellings[name] == 1 && !slices.Contains(l.config.Operators, at.name) {
 			at.name = name
 		}

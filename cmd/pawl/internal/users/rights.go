@@ -56,7 +56,7 @@ func parseRights(text string) (rights, error) {
 		return rights{}, err
 	}
 	if len(words) == 1 {
-		words = append(words, "") // all keys
+		words = append(words, "") // a role without prefixes gets the empty prefix, which matches all keys
 	}
 	for _, role := range []serve.Role{serve.Viewer, serve.Locker, serve.Operator} {
 		if len(words) > 0 && strings.EqualFold(words[0], role.String()) {

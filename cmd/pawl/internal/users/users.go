@@ -1,7 +1,7 @@
 // Package users checks the logins of pawl serve.
 //
-// Permissions have a separate file. In the users file, any text after the name may be part of a login
-// token, so a line has no room for them.
+// Credentials are in the --users file, and permissions in the separate --rights file. A line of the
+// --users file has no room for permissions, because any text after the name may be part of a login token.
 package users
 
 import (
@@ -33,12 +33,12 @@ type Config struct {
 
 // A Login authenticates requests to pawl serve, and determines each user's permissions.
 type Login struct {
-	Warnings []string // about lines that may not mean what their author intended
+	Warnings []string // warnings about lines of the files that may not mean what their author intended
 
 	config Config
 	users  map[string]secret // by name
 	bearer map[string]string // maps a token's digest to its user's name
-	decoy  []byte            // any user's hash; checked if the name is unknown, so that the response is no faster
+	decoy  []byte            // some user's hash; checked for an unknown name, so that its rejection takes as long
 	rights map[string]rights // by name; nil without a --rights file
 
 	key  []byte        // the random HMAC key for digests
@@ -78,7 +78,7 @@ func (l *Login) Authorize(r *http.Request) (string, serve.Role) {
 	user, ok := l.user(r)
 	switch {
 	case !ok && !l.has(user):
-		return "", serve.None // an unknown name may be a secret, and must not reach the log
+		return "", serve.None // an unknown name may be a secret in the wrong field, so keep it out of the log
 	case !ok:
 		return user, serve.None
 	}
@@ -89,8 +89,8 @@ func (l *Login) user(r *http.Request) (string, bool) {
 	if !l.required() {
 		return "", true
 	}
-	// The proxy's header takes precedence, because the proxy may also forward a password that it has
-	// checked.
+	// The proxy's header takes precedence over the Authorization header, because the proxy may also
+	// forward a password that it has already checked itself.
 	if name := l.named(r); name != "" {
 		return name, true
 	}
@@ -160,8 +160,8 @@ func (l *Login) knows(user, digest string) bool {
 	return l.known[user] == digest || slices.Contains(l.users[user].tokens, digest)
 }
 
-// digest returns the HMAC of the argument secret. Clients don't know the HMAC key, so they learn
-// nothing from how long a comparison of two digests takes.
+// digest returns the HMAC of a password or token. Clients don't know the HMAC key, so they learn nothing
+// from how long a comparison of two digests takes.
 func (l *Login) digest(secret string) string {
 	h := hmac.New(sha256.New, l.key)
 	h.Write([]byte(secret))
