@@ -26,8 +26,8 @@ func ReadClock(ask func() (time.Time, error)) Reading {
 	return Reading{sent, now.Sub(answered), now.Sub(sent), err}
 }
 
-// Apart returns the clock offset closest to zero within the measured range of r. The result is
-// negative if the server's clock is behind.
+// Apart returns the smallest clock offset that r proves: the value closest to zero between r.Low and
+// r.Off. The result is negative if the server's clock is behind.
 func (r Reading) Apart() time.Duration {
 	switch {
 	case r.Low > 0:
@@ -47,12 +47,12 @@ func (r Reading) Closer(o Reading) Reading {
 	return r
 }
 
-// Stepped returns a lower bound on how far the server's clock jumped between r and later, negative for
-// a jump backwards. It returns 0 if the readings don't prove a jump.
+// Stepped returns a lower bound on how far the server's clock jumped between two readings: r, and the
+// argument later. The result is negative for a jump backwards, and 0 if the readings don't prove a jump.
 func (r Reading) Stepped(later Reading) time.Duration {
-	// Both offsets are relative to the local wall clock, which may itself have been set between the two
-	// readings. To correct for that, compare the elapsed wall-clock time with the elapsed monotonic
-	// time.
+	// Both offsets are relative to the local wall clock, which may itself have jumped between the two
+	// readings. The size of that local jump is the elapsed wall-clock time minus the elapsed monotonic
+	// time. Adding it to the change of the offset leaves only the server's jump.
 	set := later.At.Round(0).Sub(r.At.Round(0)) - later.At.Sub(r.At)
 	low, high := later.Low-r.Off+set, later.Off-r.Low+set
 	rate := later.At.Sub(r.At) / 100 // allow the clocks' rates to differ by 1%
@@ -66,7 +66,7 @@ func (r Reading) Stepped(later Reading) time.Duration {
 }
 
 const (
-	MaxOffset  = 500 * time.Millisecond // a server whose clock is further off gets no vote in a quorum
+	MaxOffset  = 500 * time.Millisecond // the largest acceptable clock offset; a quorum node that is further from the others gets no vote
 	Questions  = 20                     // how many requests are sent to measure the latency
 	BetweenTwo = 5 * time.Millisecond
 )
@@ -82,7 +82,8 @@ func (e *Exam) Agrees(c string, server string, r Reading) {
 	}
 }
 
-// Timed calls ask repeatedly to measure the store's latency, and records the finding.
+// Timed measures the store's latency, and records the finding. It times repeated calls of the function
+// ask, which must send a request to the store.
 func (e *Exam) Timed(ctx context.Context, ask func(context.Context) error) {
 	var times []time.Duration
 	for range Questions {

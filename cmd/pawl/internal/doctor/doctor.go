@@ -1,16 +1,19 @@
-// Package doctor examines the store behind a URL: whether it is set up to keep
-// locks, and what it can promise as it is.
+// Package doctor examines the store that a URL names. It reports whether the store is configured
+// correctly for locks, and which guarantees the store gives with its current configuration.
 //
-// It only reads, unless it is asked to take a lock, or has to test the conditional writes of S3.
-// If the store does not permit a check, its outcome is [Unknown], and never an error.
+// The doctor only reads from the store, with two exceptions: it takes a test lock if [Options.Probe] is
+// set, and it writes objects to test the conditional writes of S3. If the store denies what a check
+// needs, the check's outcome is [Unknown], and never an error.
 //
 // # Reading the source
 //
-// Each store's checks are in cmd/pawl/internal/stores.
+// Each store's checks are in cmd/pawl/internal/stores. In this package:
 //   - guarantees.go builds the table of guarantees, and probe.go takes the test lock.
-//   - addresses.go and probe_addresses.go find out whether the hosts of a URL, and the addresses of a
-//     name, are one store. For SQL, stores/database and sqlstore/pgnotify compare the servers.
-//   - ahead.go waits for an unresponsive first PostgreSQL host.
+//   - addresses.go and probe_addresses.go find out whether all hosts of a URL, and all IP addresses of
+//     each host, lead to the same store. For SQL, stores/database and sqlstore/pgnotify compare the
+//     servers.
+//   - ahead.go lets a backend choose its server before the first request. That can take longer than a
+//     request's timeout if the first host of a PostgreSQL URL does not respond.
 package doctor
 
 import (
@@ -37,7 +40,7 @@ const (
 
 // A Finding is what one check found.
 type Finding struct {
-	ID      string   `json:"id"` // stable, see [Checks]
+	ID      string   `json:"id"` // the check's stable identifier; see [Checks]
 	Status  Status   `json:"status"`
 	Servers []string `json:"servers,omitempty"` // the servers that the finding applies to, if the store has several
 	What    string   `json:"what"`
@@ -99,8 +102,9 @@ type Exam struct {
 	limit Cell // see [Exam.LimitExclusion]
 }
 
-// Found records the outcome of check c on a server. Pass "" as server if the store has only one.
-// Identical outcomes on several servers are merged into one finding.
+// Found records that check c had the status s on a server. Pass "" as server if the store has only one.
+// The format string what describes the finding, with args as its arguments, and the argument do is the
+// remedy. Identical outcomes on several servers are merged into one finding.
 func (e *Exam) Found(c string, s Status, server, do, what string, args ...any) {
 	f := Finding{ID: c, Status: s, What: fmt.Sprintf(what, args...), Do: do}
 	if server != "" {

@@ -38,7 +38,8 @@ func ParseFields(text string) Fields {
 	return f
 }
 
-// Span parses s as a whole number of units. It returns 0 if s is invalid, negative or too large.
+// Span parses s as an integer, and multiplies it by unit: Span("5", time.Second) is five seconds. It
+// returns 0 if s is invalid, negative or too large.
 func Span(s string, unit time.Duration) time.Duration {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || n < 0 || n > int64(1<<62)/int64(unit) {

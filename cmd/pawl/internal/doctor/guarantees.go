@@ -145,8 +145,9 @@ func (e *Exam) Conclude(rest [4]Guarantee, durable, fair, quorum Cell) {
 	e.Report.Promises = p
 }
 
-// worse returns the worse of two cells. The argument so is a promise's worst cell so far, and the
-// argument now is the cell for fault f.
+// worse returns the worse of two cells: No is worse than Unsure, which is worse than Yes. The argument so
+// is a promise's worst cell so far, and the argument now is the cell for fault f. If the latter is worse,
+// the result's reason also names f.
 func worse(so, now Cell, f Fault) Cell {
 	becomesNo := now.Answer == No && so.Answer != No
 	becomesUnsure := now.Answer == Unsure && so.Answer == Yes

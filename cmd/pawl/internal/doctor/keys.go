@@ -13,5 +13,5 @@ func (e *Exam) Keys(check string, n, many int64, things, harm, do string) {
 	e.Found(check, Warn, "", do, "%s: %d; %s", things, n, harm)
 }
 
-// FewerKeys is the advice against too many keys that applies to every store.
+// FewerKeys is advice for a store that has too many keys. It applies to every kind of store.
 const FewerKeys = "hash the IDs in your keys into a fixed number of keys"

@@ -19,8 +19,9 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 )
 
-// RunClient runs a scenario's client in a child process. [Play] supplies args: a behaviour, the
-// store's URL and the client's name. It returns when the behaviour is finished or standard input is
+// RunClient runs a scenario's client in a child process. [Play] supplies args: the name of a behaviour,
+// the store's URL and the client's name. A behaviour is a function with the steps that the client
+// performs, such as worksWithPawl. RunClient returns when that function has finished or standard input is
 // closed.
 func RunClient(args []string) error {
 	if len(args) != 3 {
@@ -62,8 +63,8 @@ func (p *puppet) did(kind Kind, token uint64, format string, args ...any) error 
 	return err
 }
 
-// ttl returns the TTL for a pawl client that will be paused or killed. It is short, because the other
-// clients wait for it to expire.
+// ttl returns the TTL for a pawl client that will be paused or killed. The TTL is short, because the
+// other clients must wait for that client's lease to expire.
 func (p *puppet) ttl() time.Duration {
 	if strings.HasPrefix(p.url, "etcd:") {
 		return 2 * time.Second // etcd's minimum
@@ -71,7 +72,8 @@ func (p *puppet) ttl() time.Duration {
 	return time.Second
 }
 
-// worksWithPawl follows pawl's manual: it checks its lease right before it writes.
+// worksWithPawl is the behaviour of a client that uses pawl as the manual recommends: the client checks
+// its lease right before it writes.
 func worksWithPawl(p *puppet) error {
 	target, err := open.Parse(p.url)
 	if err != nil {

@@ -101,7 +101,9 @@ func (s *stage) clocks() *clocks {
 		c.why = errors.New(strings.TrimSpace(err.Error() + " " + string(out)))
 		return c
 	}
-	c.library = filepath.Join("..", filepath.Base(dir), library) // relative to a server's directory, because LD_PRELOAD would split an absolute path at a space
+	// LD_PRELOAD splits its value at spaces, and the absolute path may contain one. The path is therefore
+	// relative to a server's working directory, which is a sibling of dir.
+	c.library = filepath.Join("..", filepath.Base(dir), library)
 	return c
 }
 
@@ -114,8 +116,9 @@ func (c *clocks) env(name string) []string {
 	return []string{"LD_PRELOAD=" + c.library, "PAWL_LAB_CLOCK=" + c.file(name)}
 }
 
-// try tests whether the library shifts the clock of r, and stops using the library if not. Some
-// systems don't execute files from the temporary directory, and some servers are statically linked.
+// try tests whether the preloaded library really shifts the clock of server r, and stops using the
+// library if not. Preloading can fail because some systems don't execute files from the temporary
+// directory, and because some servers are statically linked.
 func (c *clocks) try(r *server) {
 	if c == nil || c.library == "" {
 		return

@@ -24,7 +24,7 @@ func (s *stage) etcd() place {
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "lab=" + peer,
 	}
 	if runtime.GOARCH != "amd64" {
-		p.env = []string{"ETCD_UNSUPPORTED_ARCH=" + runtime.GOARCH} // etcd 3.4 does not start without it
+		p.env = []string{"ETCD_UNSUPPORTED_ARCH=" + runtime.GOARCH} // etcd 3.4 needs this variable to start on such a CPU
 	}
 	s.must("start etcd", p.start())
 	web := http.Client{Timeout: 2 * time.Second}

@@ -30,11 +30,13 @@ func pausedHeld(s *stage) {
 	a, b := s.process("A", "held", store.url()), s.client("B", store.backend(), long)
 	s.join(&ledger{s, db})
 
-	for a.next().Kind == Granted { // another Granted step means that A lost the lock before its lease check, and has acquired it again
+	// A reports a Granted step, and then its successful lease check, which ends this loop. If the check
+	// fails, as on a busy machine, A acquires the lock again and reports another Granted step.
+	for a.next().Kind == Granted {
 		a.goOn()
 	}
 	a.stop("as in a long garbage collection, or on a suspended machine")
-	a.goOn() // A is paused, so it receives this permission to continue only once it is resumed
+	a.goOn() // A is paused, so it reads this message and continues only after a.wake
 	s.until("the lock expires", store.free)
 	s.record("sqlite", Note, "frees the lock because its TTL has expired")
 	b.acquire()

@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// An Anomaly is an outcome that a lock should prevent, or the cost of preventing one.
+// An Anomaly is a notable outcome of a scenario. It is either a failure that a lock should prevent, such
+// as a lost update, or the cost of preventing a failure, such as an unavailable lock.
 type Anomaly string
 
 // The anomalies.
@@ -74,8 +75,8 @@ func believers(e Event) []string {
 // client's write is stale if another client was granted the lock later and has already written.
 func lateWrite(kind Kind) func([]Event) Observation {
 	return func(events []Event) Observation {
-		hold := map[string]int{} // each client's latest hold, numbered in the order of the grants
-		newest, by := 0, ""      // the newest hold that has written, and its client
+		hold := map[string]int{} // for each client, the 1-based position in events of its latest grant
+		newest, by := 0, ""      // the position of the latest grant that led to an accepted write, and its client
 		for i, e := range events {
 			switch {
 			case e.Kind == Granted:

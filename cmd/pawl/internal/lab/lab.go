@@ -1,13 +1,13 @@
 //go:build unix
 
-// Package lab plays what can happen to a distributed lock, on real servers that it
-// starts on the loopback interface and ends with the scenario.
+// Package lab demonstrates how distributed locks fail. It runs each scenario against real servers, which
+// it starts on the loopback interface and stops when the scenario ends.
 //
-// A scenario is a script. Each step waits for an answer of a store, not for a time, so it
-// ends the same way on a busy machine. The script does not judge. It records three things
-// for each step: the clients that believe that they hold the lock, the holder in the store,
-// and the writes that the resource accepted. The lab judges from that record. An anomaly is a fault
-// that a scenario shows.
+// A scenario is a script. Each step waits for a response from a store, not for a fixed time, so the
+// scenario has the same outcome on a busy machine. The script does not evaluate that outcome. It only
+// records three things for each step: the clients that believe that they hold the lock, the holder
+// according to the store, and the writes that the resource accepted. The lab then searches that record
+// for anomalies, such as two holders or a lost update: see [Anomaly].
 package lab
 
 import (

@@ -38,12 +38,14 @@ func paused(s *stage, store place, guard *fence.Memory) {
 	account := s.account(guard)
 
 	read := 0
-	for a.next().Kind == Granted { // another Granted step means that A lost the lock before its lease check, and has acquired it again
+	// A reports a Granted step, and then its successful lease check, which ends this loop. If the check
+	// fails, as on a busy machine, A acquires the lock again and reports another Granted step.
+	for a.next().Kind == Granted {
 		read = account.read("A", "")
 		a.goOn()
 	}
 	a.stop("as in a long garbage collection, or on a suspended machine")
-	a.goOn() // A is paused, so it receives this permission to continue only once it is resumed
+	a.goOn() // A is paused, so it reads this message and continues only after a.wake
 	s.until("the lock expires", store.free)
 	s.record(store.stand().Name, Note, "frees the lock because its TTL has expired")
 	b.acquire()

@@ -216,7 +216,9 @@ func (p *picture) arrow(c column, a Anomaly) {
 		case l.Role == Store && stand.Trouble == Fine:
 			grants := kind == Granted && stand.Holder == c.Event.Who
 			did := stand != before[i] || grants
-			if did || !changed { // point at the last store that the event changed, or else at the last store
+			// The arrow points at the last store, in lane order, that the event changed. If the event
+			// changed none, the arrow points at the last store that is working.
+			if did || !changed {
 				drawn.To = l.Y - barHigh/2
 			}
 			changed = changed || did

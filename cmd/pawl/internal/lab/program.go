@@ -20,9 +20,9 @@ import (
 type program struct {
 	path    string
 	args    []string
-	env     []string // added to this process's environment
+	env     []string // variables that the child gets in addition to pawl's environment
 	dir     string
-	in, out *os.File // the child's ends of its stdin and stdout pipes; if nil, it has no input and writes to the log
+	in, out *os.File // the child's ends of its stdin and stdout pipes; if nil, the child has no input and writes to its log file
 
 	cmd   *exec.Cmd
 	ended chan struct{} // closed when cmd has exited
@@ -112,8 +112,8 @@ func (p *program) freeze() error {
 // thaw resumes the process after freeze.
 func (p *program) thaw() error { return p.cmd.Process.Signal(syscall.SIGCONT) }
 
-// gone returns nil while the process is running. After it has exited, the error quotes the last line
-// of its log.
+// gone returns an error if the process has exited, and nil while it is running. The error quotes the last
+// line of the process's log.
 func (p *program) gone() error {
 	select {
 	case <-p.ended:
@@ -127,10 +127,11 @@ func (p *program) gone() error {
 
 func (p *program) log() string { return filepath.Join(p.dir, "log") }
 
-// ports reserves n TCP ports of 127.0.0.1 until the scenario ends, even while its servers are down. To
-// reserve a port, it binds the UDP port with the same number. Other scenarios and pawl's test servers
-// do the same before they use a port. The ports are below the ephemeral range, so outgoing connections
-// don't take them.
+// ports reserves n TCP ports of 127.0.0.1 until the scenario ends, even while its servers are down.
+//
+// To reserve a TCP port, it binds the UDP port with the same number. Other scenarios and pawl's test
+// servers follow the same convention, and so skip a port whose UDP number is bound. The ports are below
+// the ephemeral range, so outgoing connections don't take them.
 func (s *stage) ports(n int) []int {
 	var ports []int
 	for tries := 0; len(ports) < n; tries++ {

@@ -87,7 +87,9 @@ func (r *server) begin() {
 	r.s.must("start "+r.name, r.start())
 	r.s.until(r.name+" responds", func() bool {
 		r.s.must("start "+r.name, r.gone())
-		c, err := net.Dial("tcp", r.addr) // dial first, because r.rdb backs off for a second after several refused connections
+		// Ping only after a plain dial has succeeded, because r.rdb would back off for a second after
+		// several refused connections.
+		c, err := net.Dial("tcp", r.addr)
 		return err == nil && c.Close() == nil && r.rdb.Ping(r.s.ctx).Err() == nil
 	})
 	r.trouble = Fine

@@ -48,7 +48,7 @@ func (r *server) follow(master *server) {
 
 // fallBehind cuts the replication link, so that r receives no more writes from master.
 func (r *server) fallBehind(master *server) {
-	r.s.must("freeze "+r.name, r.freeze()) // otherwise the replica would reconnect immediately
+	r.s.must("freeze "+r.name, r.freeze()) // a running replica would reconnect as soon as its link is cut
 	r.trouble = CutOff
 	r.s.must("cut the links of the "+master.name, master.rdb.Do(r.s.ctx, "CLIENT", "KILL", "TYPE", "replica").Err())
 	r.s.until("the "+master.name+" has lost "+r.name, func() bool { return !master.writesTo(r, ",") })

@@ -92,7 +92,8 @@ func newStage(ctx context.Context, s Scenario, o Options) *stage {
 	return &stage{ctx: ctx, options: o, report: Report{Scenario: s, Servers: []string{}, Events: []Event{}}}
 }
 
-// run runs script, and records in the report if one of its steps skipped or failed the scenario.
+// run runs script. If a step aborts the scenario as skipped or failed, run recovers the panic and records
+// the reason in the report.
 func (s *stage) run(script func(*stage)) {
 	defer func() {
 		switch r := recover().(type) {
@@ -124,7 +125,8 @@ func (s *stage) must(what string, err error) {
 	panic(failed{fmt.Errorf("%s: %w", what, err)})
 }
 
-// until polls done until it returns true. It fails the scenario if the stage's context is done first.
+// until calls the function done repeatedly until that returns true. It fails the scenario if the stage's
+// context ends first. The argument what describes the awaited condition, for the error message.
 func (s *stage) until(what string, done func() bool) {
 	for !done() {
 		select {

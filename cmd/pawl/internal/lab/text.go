@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// Text writes r in human-readable form: each event with the participants' states after it, and then
-// the outcome. The function strong emphasizes a string, or returns it unchanged.
+// Text writes r in human-readable form: each event with the participants' states after it, and then the
+// outcome. Text passes the parts that it wants emphasized through the function strong, which may also
+// return them unchanged.
 func (r Report) Text(w io.Writer, strong func(string) string) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s\n", strong(r.Name+": "+r.Title))

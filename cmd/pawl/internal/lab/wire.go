@@ -19,7 +19,7 @@ type wire struct {
 // cut cuts the wire until the end of the scenario.
 func (w *wire) cut(s *stage) {
 	w.isCut.Store(true)
-	s.atEnd(func() { w.isCut.Store(false) }) // restore it, so that closing the client does not block
+	s.atEnd(func() { w.isCut.Store(false) }) // reconnect the wire, so that closing the client does not block
 }
 
 // errCut wraps driver.ErrRefused, which tells the client that the request was never sent, as after a

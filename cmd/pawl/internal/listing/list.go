@@ -43,7 +43,7 @@ type Result struct {
 // A listing is the state of pawl ls, which prints its output page by page while it reads the store.
 type listing struct {
 	Survey
-	Query // Limit is reduced by the number of holders printed
+	Query // its Limit counts down: it is how many more holders may be printed
 
 	page    []pawl.Holder // holders that were read but not printed yet
 	waiters map[string]int
@@ -181,8 +181,9 @@ func (s Survey) Collect(q Query) (Result, error) {
 	return j, nil
 }
 
-// sortHolders sorts holders by order. They must already be sorted by name, which breaks ties. Unknown
-// values come last.
+// sortHolders sorts holders by the criterion that the argument order names: "age", "ttl" or "waiters".
+// The holders must already be sorted by key, because ties keep their order. A holder whose age or
+// remaining TTL is unknown comes last in that sort.
 func sortHolders(holders []pawl.Holder, order string, waiters map[string]int) {
 	never := func(d time.Duration) time.Duration {
 		if d < 0 {

@@ -39,15 +39,17 @@ func look(f func(context.Context) error) error {
 }
 
 // each calls f for each holder of a lock whose key begins with prefix, until f returns false. For an
-// unreadable lock, f gets an error and a Holder with only the Key. An initial request with a timeout
-// checks that the store responds. The listing itself has no timeout.
+// unreadable lock, f gets an error and a Holder with only the Key.
+//
+// The listing has no timeout. To detect a store that does not respond, a single Inspect request with a
+// timeout precedes it.
 func (s Survey) each(prefix string, f func(pawl.Holder, error) bool) error {
 	err := look(func(ctx context.Context) error {
 		_, err := s.Backend.Inspect(ctx, cmp.Or(prefix, "pawl"), 0)
 		if storeerror.Unanswered(err) || ctx.Err() != nil {
 			return err
 		}
-		return nil // List will report any other error
+		return nil // the store responded; Backend.List below will report any other error
 	})
 	if err != nil {
 		return err
@@ -63,7 +65,7 @@ func (s Survey) each(prefix string, f func(pawl.Holder, error) bool) error {
 	return nil
 }
 
-// countWaiters returns the number of waiters for the lock of each of holders, by key.
+// countWaiters returns a map from the key of each holder to the number of waiters for that key.
 func (s Survey) countWaiters(holders []pawl.Holder) (map[string]int, error) {
 	waiting := map[string]int{}
 	for _, h := range holders {

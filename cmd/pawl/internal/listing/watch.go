@@ -118,7 +118,8 @@ func (w *watcher) look() (map[string]lockSeen, error) {
 func (w *watcher) list(prefix string, locks map[string]lockSeen) error {
 	return w.each(prefix, func(h pawl.Holder, err error) bool {
 		l := locks[h.Key]
-		known := slices.ContainsFunc(l.holders, func(o pawl.Holder) bool { return o.ID == h.ID }) // an overlapping prefix may already have listed it
+		// If the watched prefixes overlap, the listing of an earlier prefix may already have added h.
+		known := slices.ContainsFunc(l.holders, func(o pawl.Holder) bool { return o.ID == h.ID })
 		switch {
 		case err != nil:
 			l.bad = storeerror.Reason(err)
@@ -160,7 +161,8 @@ func (w *watcher) reportChanges(locks map[string]lockSeen, err error) error {
 	return nil
 }
 
-// compare prints the events for the changes of the lock key from old to now.
+// compare prints an event for each change of one lock between two polls. The argument old is the lock's
+// state at the previous poll, and the argument now is its current state.
 func (w *watcher) compare(key string, old, now lockSeen) error {
 	if now.bad != "" {
 		if old.bad == "" {
@@ -168,7 +170,7 @@ func (w *watcher) compare(key string, old, now lockSeen) error {
 				return err
 			}
 		}
-		if len(now.holders) == 0 { // keep the previous holders, because they may still hold the lock
+		if len(now.holders) == 0 { // the lock is unreadable, so keep its previous holders, which may still hold it
 			now.holders = old.holders
 			w.seen[key] = now
 			return nil

@@ -16,7 +16,8 @@ import (
 //go:embed page.css
 var style string
 
-// maxPictures is how many violations, or locks, a page shows.
+// maxPictures is the maximum number of pictures on a page. Each shows a violation or, if there are no
+// violations, a lock.
 const maxPictures = 20
 
 // Page returns a self-contained HTML page that shows who held the lock around each violation. If there
@@ -162,7 +163,7 @@ type (
 	bar struct {
 		X, Width float64
 		Y        int
-		Asked    float64 // the x coordinate of the time when the request was sent
+		Asked    float64 // the x coordinate of the time when the acquire request was sent
 		Guilty   bool
 		Label    string
 		Tip      string
@@ -213,7 +214,7 @@ func Title(v history.Violation) string {
 	return name(v.Key) + ": " + what
 }
 
-// name returns the last path segment of key, which is unique within a run.
+// name returns the last path segment of key. That segment is enough to identify a lock within a run.
 func name(key string) string { return key[strings.LastIndex(key, "/")+1:] }
 
 func (a *artist) violation(v history.Violation) picture {
@@ -254,7 +255,8 @@ func latest(x, y time.Time) time.Time {
 	return y
 }
 
-// beginnings draws the first moments of each lock.
+// beginnings returns a picture for each lock, up to maxPictures, that shows the first eight TTLs of the
+// run.
 func (a *artist) beginnings() []picture {
 	var keys []string
 	for _, h := range a.holds {
@@ -272,8 +274,8 @@ func (a *artist) beginnings() []picture {
 	return all
 }
 
-// draw draws the holds of key between from and to. It highlights those in guilty, which are part of a
-// violation.
+// draw returns a picture of the holds of key in the given time interval. It highlights the holds in the
+// argument guilty, which are part of a violation.
 func (a *artist) draw(key string, from, to time.Time, guilty []history.Hold) picture {
 	p := picture{Width: margin + drawn + 10}
 	scale := drawn / float64(to.Sub(from))
@@ -322,7 +324,9 @@ func (a *artist) draw(key string, from, to time.Time, guilty []history.Hold) pic
 		p.Marks = append(p.Marks, mark{at(w.At), lanes[name], w.Accepted, fmt.Sprintf("a write with token %d, %s at %v", w.Token, verdict, a.since(w.At))})
 	}
 	step := time.Millisecond
-	for i := 0; to.Sub(from)/step > 8; i++ { // 1, 2, 5, 10, 20, 50 and so on
+	// Choose the distance between the ticks of the time axis: 1, 2, 5, 10, 20, 50 ms and so on, until the
+	// axis is at most eight whole steps long.
+	for i := 0; to.Sub(from)/step > 8; i++ {
 		step = step * []time.Duration{4, 5, 4}[i%3] / 2
 	}
 	for t := from.Sub(a.began).Truncate(step) + step; t < to.Sub(a.began)-step/2; t += step {

@@ -1,5 +1,6 @@
-// Package verify tests a store's locks under injected faults. It runs clients whose connections fail
-// and that are paused, and checks what they observed for violations.
+// Package verify tests a store's locks under injected faults. It runs simulated clients, disrupts their
+// connections and pauses them. It then checks the recorded history for violations, such as two concurrent
+// holders.
 package verify
 
 import (
@@ -16,19 +17,21 @@ import (
 	"github.com/pawlock/pawl/driver/history"
 )
 
-// Prefix is the prefix of every key that a run uses. It reads and writes no other keys.
+// Prefix is the prefix of every key that a run uses. A run reads and writes no other keys.
 const Prefix = "pawl-verify/"
 
-// Forgotten is a violation that the history alone does not show: the store took a lock from its holder
-// before the TTL expired, whether or not another client acquired it.
+// Forgotten is the kind of violation in which the store took a lock from its holder before the TTL
+// expired. It counts even if no other client acquired the lock, so the history of the holds alone does
+// not show it.
 const Forgotten = "forgotten"
 
 // Config configures a run.
 type Config struct {
-	// Connect opens the backend for one more simulated process. It must call lay once for each server,
-	// and send that server's requests over the returned Wire. Each Wire fails independently.
+	// Connect opens the backend for one more simulated process. It must call the function lay once for
+	// each server, to get a new Wire, and send that server's requests over that Wire. Each Wire fails
+	// independently.
 	Connect  func(lay func() *Wire) (driver.Backend, error)
-	Forgets  bool // the store has a quarantine: it does not grant a lock that it has lost until the lease has expired
+	Forgets  bool // the store has a quarantine: if it loses a lock, it grants the lock to nobody until the lease has expired
 	Clients  int
 	Duration time.Duration
 	TTL      time.Duration // the claims' TTL. The default is a second, or the store's minimum
@@ -43,7 +46,7 @@ type Result struct {
 	Acquired   int             // grants
 	HandedOver int             // grants to a different client than the key's previous holder
 	Renewed    int             // renewals that the store has confirmed
-	Waits      []time.Duration // for each grant, the time since the first request, in ascending order
+	Waits      []time.Duration // how long the client waited for each grant, in ascending order
 	First      uint64          // the smallest token, 0 if there was none
 	Last       uint64          // the largest token
 	Faults     map[Fault]int   // how often each fault took effect
@@ -51,7 +54,7 @@ type Result struct {
 	Early      int             // holds that the store dropped before their lease expired
 	Left       int             // claims that remain in the store, although all were released or should have expired
 	Trouble    error           // the latest error of a failed request, other than errBroken; nil if there was none
-	Silent     error           // why the store no longer responds, or nil if it does
+	Silent     error           // the error of the final inspection of the store, or nil if that succeeded
 	Seen       *history.History
 }
 

@@ -56,7 +56,9 @@ func (w *Wire) set(next activeFaults) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.faults.lose || next.cut {
-		w.Net.Cut() // also cut when a period of dropped responses ends, because a byte stream with a gap is unusable
+		// Cut the connections when an outage begins. Also cut them when a period of dropped responses
+		// ends, because a byte stream with a gap is unusable.
+		w.Net.Cut()
 	}
 	w.faults = next
 	w.Net.Heal()

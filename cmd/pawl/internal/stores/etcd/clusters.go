@@ -16,8 +16,8 @@ type member struct {
 	revision    int64
 }
 
-// twoClusters reports whether the URL's hosts belong to two different clusters. If so, it concludes
-// the exam.
+// twoClusters reports whether the URL's hosts belong to two different clusters. If so, it records the
+// failure and the table of guarantees with [doctor.Exam.TwoStores].
 func (e *exam) twoClusters(ctx context.Context, client *clientv3.Client) bool {
 	if len(e.URL.Hosts) == 1 {
 		return false
@@ -32,8 +32,8 @@ func (e *exam) twoClusters(ctx context.Context, client *clientv3.Client) bool {
 	return found
 }
 
-// askMembers requests the status of all hosts concurrently. If before has the results of an earlier
-// round, it skips the hosts that did not respond then.
+// askMembers requests the status of all hosts concurrently. The argument before is nil, or the result of
+// an earlier call. Hosts that did not respond to that earlier call are skipped.
 func askMembers(ctx context.Context, client *clientv3.Client, before []member) []member {
 	ctx, cancel := context.WithTimeout(ctx, 3*doctor.Patience)
 	defer cancel()

@@ -27,7 +27,8 @@ func (e *exam) etcd(ctx context.Context) error {
 	ask := func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 10*doctor.Patience)
 		defer cancel()
-		_, err := etcd.New(client, &etcd.Options{Prefix: e.URL.Path}).Inspect(ctx, "pawl-doctor", 1) // the backend's error explains why a connection failed
+		// Send the request through pawl's backend, because its errors explain why a connection failed.
+		_, err := etcd.New(client, &etcd.Options{Prefix: e.URL.Path}).Inspect(ctx, "pawl-doctor", 1)
 		return err
 	}
 	if err := ask(ctx); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
@@ -128,8 +129,9 @@ func (e *exam) hasOldMember() doctor.Answer {
 	return doctor.No
 }
 
-// soundEtcd maps a minor version to its first patch release in which leases reliably survive a leader
-// change. Later minor versions don't have these bugs.
+// soundEtcd maps a minor version of etcd to its first patch release that is safe for locks. When the
+// leader changes, older patch releases may revoke a lease that was renewed, or confirm one that was
+// revoked. Minor versions after those listed don't have these bugs.
 var soundEtcd = map[string]int{"3.4": 38, "3.5": 23, "3.6": 5}
 
 func (e *exam) etcdVersion(server, version string) {

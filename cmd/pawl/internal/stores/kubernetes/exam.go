@@ -65,8 +65,8 @@ func examine(ctx context.Context, of *doctor.Exam) error {
 	return nil
 }
 
-// unusable wraps a kubeconfig error, so that pawl doctor exits with the same code for it as the other
-// commands.
+// unusable wraps a kubeconfig error in the driver errors that determine the exit code. pawl doctor then
+// exits with the same code as the other commands do for that kubeconfig.
 func unusable(err error) error {
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
@@ -154,7 +154,9 @@ func (e *exam) version(ctx context.Context) {
 		e.Found(clockCheck, doctor.Unknown, "", "", "the server does not report its time: %v", clock.Err)
 		return
 	}
-	clock.Off += time.Second // the Date header is truncated to seconds
+	// The Date header is truncated to whole seconds, so the server's clock may be up to a second further
+	// ahead than measured. Raise the offset's upper bound by that much.
+	clock.Off += time.Second
 	e.Agrees(clockCheck, "", clock)
 }
 

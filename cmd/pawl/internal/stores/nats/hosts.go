@@ -15,8 +15,10 @@ import (
 )
 
 // twoSystems reports whether two of the URL's hosts belong to separate JetStream systems. If so, it
-// concludes the exam. Comparing cluster names would not work: two clusters can share a name, and
-// gateways join clusters with different names.
+// records the failure and the table of guarantees with [doctor.Exam.TwoStores].
+//
+// It compares the hosts with [apart]. Comparing cluster names would not work: two separate clusters can
+// share a name, and gateways can join clusters with different names into one system.
 func (e *exam) twoSystems(ctx context.Context) bool {
 	if len(e.URL.Hosts) == 1 {
 		return false

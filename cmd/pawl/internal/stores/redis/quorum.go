@@ -108,8 +108,9 @@ func (e *exam) size(n int, silent []string) {
 	}
 }
 
-// independence finds nodes that are the same server, replicas or cluster members, whose votes are
-// therefore not independent. It also warns about nodes on the same machine, which fail together.
+// independence checks that the nodes' votes are independent. The check fails if two nodes are the same
+// server, or if a node is a replica or a member of a cluster. It also warns about nodes on the same
+// machine, which fail together.
 func (e *exam) independence(ctx context.Context, up []*server) {
 	const do = "use a separate standalone master for each vote"
 	runs, machines := map[string]string{}, map[string][]string{}
@@ -156,8 +157,9 @@ func (e *exam) independence(ctx context.Context, up []*server) {
 	}
 }
 
-// machine returns a name for the machine at addr that is the same for all its host names: its lowest
-// IP address, or "localhost".
+// machine returns an identifier for the machine at addr, so that different host names of one machine
+// compare as equal. The identifier is the host's lowest IP address, or "localhost" if that is a loopback
+// address. If the host name can't be resolved, it is the name itself.
 func machine(ctx context.Context, addr string) string {
 	host, _, _ := net.SplitHostPort(addr)
 	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
@@ -204,7 +206,7 @@ func (e *exam) alike(ctx context.Context, up []*server) {
 	}
 }
 
-// listed formats which servers have which value.
+// listed formats a map from each value to the servers that have it, for example "no on a, b; yes on c".
 func listed(values map[string][]string) string {
 	var all []string
 	for v, names := range values {
@@ -241,7 +243,7 @@ func (e *exam) skew(up []*server) {
 	e.passIfAll(quorumClocks, seen, fmt.Sprintf("the clocks of the servers are within %v of each other", doctor.MaxOffset))
 }
 
-// quorumGuarantees concludes the exam of a Redlock.
+// quorumGuarantees builds the table of guarantees for a Redlock.
 func (e *exam) quorumGuarantees(up []*server) {
 	flushed := worst(up, (*server).flushed, doctor.Yes, doctor.No)
 	if flushed == doctor.Yes && len(up) < len(e.URL.Nodes) {

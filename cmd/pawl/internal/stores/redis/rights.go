@@ -78,7 +78,9 @@ func (e *exam) rights(ctx context.Context, s *server) {
 	default:
 		e.timeInScripts(ctx, s)
 	}
-	if s.six() && forbidden(s.rdb.EvalSha(ctx, "x", nil).Err()) { // a script can't call EVALSHA, so test it directly
+	// On Redis 6, s.denied tests a permission by running the command in a script. A script can't run
+	// EVALSHA, so test that command directly.
+	if s.six() && forbidden(s.rdb.EvalSha(ctx, "x", nil).Err()) {
 		missing = append(missing, "+evalsha")
 	}
 	if len(missing) > 0 {
@@ -107,7 +109,8 @@ func (e *exam) timeInScripts(ctx context.Context, s *server) {
 	e.Found(redisScripting, doctor.Pass, s.name, "", "scripts run")
 }
 
-// unused returns a random key with the prefix, which does not exist on the server.
+// unused returns a key that begins with prefix and does not exist on the server, because its end is
+// random.
 func unused(prefix string) string { return prefix + "doctor." + rand.Text() }
 
 // denied returns the 1-based indexes of the commands that the user may not run.
@@ -115,12 +118,14 @@ func (s *server) denied(ctx context.Context, commands ...any) ([]int64, error) {
 	return s.eval(ctx, permitted, commands...).Int64Slice()
 }
 
-// withoutRight maps each permission that locking does not need to the feature that does need it.
+// withoutRight maps each optional ACL permission to what the user can't do without it. Locking works
+// without these permissions.
 var withoutRight = map[string]string{
 	"+scan": "list locks (pawl ls, completion)",
 }
 
-// plainCommands returns the commands without a key that pawl needs for this store.
+// plainCommands returns the Redis commands that pawl needs for this store and that take no key, such as
+// TIME.
 func (e *exam) plainCommands() []string {
 	all := []string{"evalsha x 0", "time", "scan 0"}
 	if e.quarantined() > 0 || len(e.URL.Nodes) > 0 {

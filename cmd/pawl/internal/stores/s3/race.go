@@ -17,8 +17,8 @@ const (
 	writers = 8
 	races   = 6
 
-	// raceTime is the time after which no further race starts, because some servers take a second per
-	// writer.
+	// raceTime limits the test's duration, because some servers take a second per writer. Once it has
+	// passed, no further race starts, except that the first two races always run.
 	raceTime = 10 * doctor.Patience
 )
 
@@ -27,7 +27,7 @@ const (
 // it.
 func (e *exam) race(ctx context.Context) {
 	name := s3api.Probes + "race-" + rand.Text()
-	defer e.bucket.Delete(ctx, name)                     // most users lack this permission, and a leftover object is harmless
+	defer e.bucket.Delete(ctx, name)                     // most users may not delete objects, but a leftover object is harmless
 	atOnce(func(int) { _, _ = e.bucket.Get(ctx, name) }) // open a connection per writer first, so that the writes start together
 	began, old, header, done := time.Now(), "", "If-None-Match", 0
 	for ; done < races && (done < 2 || time.Since(began) < raceTime); done++ {
@@ -50,7 +50,7 @@ func (e *exam) race(ctx context.Context) {
 		case err != nil:
 			e.Found(s3Race, doctor.Unknown, "", "", "the result can't be read: %v", err)
 			return
-		case len(winners) == 0: // possible if a proxy retried the winning write
+		case len(winners) == 0: // possible if a proxy retried the winning write, and returned the retry's failure
 			e.Found(s3Race, doctor.Unknown, "", "", "none of the %d writers got a success response", writers)
 			return
 		case o.ETag != winners[0]:

@@ -14,8 +14,9 @@ import (
 	"github.com/pawlock/pawl/internal/s3api"
 )
 
-// setting decodes the bucket setting called name into v, and reports whether it succeeded. On failure,
-// it records check as Unknown.
+// setting reads the bucket setting called name, decodes its XML into v, and reports whether it succeeded.
+// On failure, it records the given check as Unknown. The argument action is the permission that the
+// request needs, and element is an XML element that a valid response contains.
 func (e *exam) setting(ctx context.Context, check, name, action, element string, v any) bool {
 	text, err := e.bucket.Setting(ctx, name, action)
 	if err == nil && len(text) > 0 {

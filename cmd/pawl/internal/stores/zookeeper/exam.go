@@ -19,7 +19,9 @@ import (
 
 // zooKeeper examines an ensemble.
 func (e *exam) zooKeeper(ctx context.Context) error {
-	var answered []string // the servers that responded; those that report a mode, and so are serving, come first
+	// answered has the addresses of the servers that responded. The servers that are serving requests
+	// come first. Only those report a mode, such as leader or follower.
+	var answered []string
 	var first error
 	modes := map[string]int{}
 	e.Report.Servers = len(e.URL.Hosts)
@@ -148,7 +150,9 @@ func (e *exam) nodes(ctx context.Context, addrs []string) (voters int, err error
 		return 0, err
 	}
 	defer conn.Close()
-	defer context.AfterFunc(ctx, conn.Close)() // zk's requests take no context, and can hang after a failed write
+	// The zk client's requests take no context, and can hang after a failed write. Closing the connection
+	// when ctx is done interrupts them.
+	defer context.AfterFunc(ctx, conn.Close)()
 	go func() {
 		for range events { // drain the channel, which must not fill up
 		}

@@ -42,10 +42,11 @@ func (e *exam) nodeRights(conn *zk.Conn) {
 	}
 }
 
-// tryRights tests the permission to create a child of the znode whose path is the argument at. If
-// isRoot is set, it also tests deleting that child, and reading the znode itself. All tests run in one
-// transaction that ends by creating the child twice, so the transaction always fails and changes
-// nothing.
+// tryRights tests whether the user may create a child of the znode at the given path. If isRoot is set,
+// it also tests deleting that child, and reading the znode itself.
+//
+// All tests run in one transaction that ends by creating the child twice, so the transaction always fails
+// and changes nothing. If it fails with ErrNodeExists, every test has passed, and tryRights returns nil.
 func tryRights(conn *zk.Conn, at string, isRoot bool) error {
 	create := &zk.CreateRequest{Path: path.Join(at, "%doctor-"+rand.Text()), Acl: zk.WorldACL(zk.PermAll)}
 	var ops []any

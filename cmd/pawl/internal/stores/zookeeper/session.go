@@ -53,10 +53,12 @@ func (e *exam) sessions(ctx context.Context, addrs []string) {
 	}
 }
 
-// ticks compares the server's tickTime with the argument ours, the value that the URL assumes. The
-// arguments least and most are the shortest and longest session timeouts that the server allows. If
-// the server does not report its tickTime, ticks infers the value from those two, provided that they
-// have their default ratio of 1:10.
+// ticks checks that the server's tickTime is no longer than the tickTime that the URL assumes, which is
+// the argument ours.
+//
+// The arguments least and most are the shortest and longest session timeouts that the server allows. By
+// default they are 2 and 20 times its tickTime. If the server does not report its tickTime, and the two
+// have that ratio, ticks takes half of the shortest timeout as the tickTime.
 func (e *exam) ticks(ctx context.Context, addr string, ours, least, most time.Duration) {
 	theirs := e.server(addr).Tick(ctx)
 	if theirs == 0 && most == 10*least {
