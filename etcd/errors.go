@@ -92,9 +92,9 @@ func badCertificate(err error) bool {
 	return strings.Contains(why, "certificate") || strings.HasPrefix(why, "handshake failure")
 }
 
-// rejection checks whether a login timed out because a TLS certificate was rejected. If so, it returns
-// the certificate error. The etcd client reports only the timeout, so this function finds the cause by
-// connecting again without credentials.
+// rejection returns the certificate error if a login timed out because a TLS certificate was rejected. The
+// etcd client reports only the timeout, so rejection finds the cause by connecting again without a user
+// name and password.
 func rejection(c clientv3.Config) error {
 	if c.TLS == nil {
 		return nil

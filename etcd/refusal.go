@@ -33,10 +33,10 @@ func afterChange(err error) error {
 	return err
 }
 
-// checkRefusal returns the error to report for a failed transaction that was meant to change key. If
-// err is a temporary rejection, a duplicate of the transaction may still have taken effect, so
-// checkRefusal reads the key. It passes the result to the callback shows, which reports whether the
-// change is there. If it is, or if the read fails, the outcome is reported as unknown.
+// checkRefusal returns the error to report for a failed transaction that was meant to change key. If err
+// is a temporary rejection, a duplicate of the transaction may still have taken effect. To find out,
+// checkRefusal reads the key and calls shows(kvs), which reports whether the key has the change. If the
+// key has it, or if the read fails, the outcome is reported as unknown.
 func (b *backend) checkRefusal(ctx context.Context, err error, key string, shows func([]*mvccpb.KeyValue) bool) error {
 	if !busy(err) {
 		return err

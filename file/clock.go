@@ -31,7 +31,9 @@ func (c clock) at(h header) (now driver.Instant, same bool, err error) {
 		if c.boot == unknownBoot {
 			same = false
 		} else {
-			since = h.clock // never let the clock go backwards; a clock that stands still only makes claims last longer, which is safe
+			// Never let the clock go backwards. A clock that stands still only makes claims last longer,
+			// which is safe.
+			since = h.clock
 		}
 	}
 	return driver.Instant{Clock: since, Wall: c.wall()}, same, nil

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// newClock identifies the boot by kern.bootsessionuuid. kern.boottime can't serve as an ID, because it
-// moves whenever the wall clock is set. For the same reason, the wall clock minus kern.boottime is an
-// uptime that setting the clock does not affect.
+// newClock identifies the boot by kern.bootsessionuuid. kern.boottime can't serve as an ID, because
+// setting the wall clock shifts kern.boottime too. Both shift by the same amount, so sinceBoot uses their
+// difference as an uptime that setting the clock does not affect.
 func newClock() (clock, error) {
 	boot, err := syscall.Sysctl("kern.bootsessionuuid")
 	if err != nil {

@@ -37,8 +37,8 @@ func makeDir(dir string) (string, error) {
 		return "", err
 	}
 	for _, parent := range parents {
-		// We may have permission to write to a directory further up, but not to read it. Such a
-		// directory can't be synced, so that error is ignored.
+		// We may have permission to write to a directory, but not to read it, and then can't sync it.
+		// Ignore that permission error, except for dir's direct parent, which is parents[0].
 		if err := flock.SyncDir(parent); err != nil && (parent == parents[0] || !errors.Is(err, fs.ErrPermission)) {
 			return "", err
 		}
@@ -70,7 +70,9 @@ func (b *backend) create(ctx context.Context, path, key string) error {
 	if err != nil {
 		return err
 	}
-	defer floor.close() // keep the floor locked until the record is linked, or a sweep could raise the floor above the new record's counter
+	// Keep the floor locked until the record is linked. Otherwise a sweep could raise the floor above the
+	// new record's token counter.
+	defer floor.close()
 	if sweepDue(floor, key) {
 		b.sweep(floor)
 	}

@@ -27,11 +27,11 @@ const (
 
 // sweepDue reports whether the caller that creates key's record must also sweep. A sweep is due if
 // sweepEvery has passed since the last one. It is also due for one in every sweepKeys keys, so that
-// sweeping keeps up with any rate of new records: a sweep examines at least 25 names, which is three
-// for each record created.
+// sweeping keeps up with any rate of new records. A sweep examines at least 25 names, so on average at
+// least three names are examined for each new record.
 //
-// Those keys are chosen by their hash, because a counter would never trigger in processes that create
-// only one key each.
+// The keys that trigger a sweep are chosen by their hash. Counting the new records would not work, because
+// a process that creates only one key would never reach sweepKeys.
 func sweepDue(floor *recordFile, key string) bool {
 	if sha256.Sum256([]byte(key))[0]%sweepKeys == 0 {
 		return true

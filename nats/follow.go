@@ -12,9 +12,9 @@ import (
 // deadline. With a distant server, each step would take another round trip. The client therefore sends
 // both requests shortly after the write, without waiting for its acknowledgement.
 //
-// They may still overtake the write. The waiter then polls in vain, and the load returns the old
-// record. The client therefore wakes the waiter again after the acknowledgement, and repeats the check
-// if the load did not show its write.
+// The two requests may still reach the bucket before the write does. The woken waiter then polls in vain,
+// and the deadline check loads the old record. The client therefore wakes the waiter again after the
+// acknowledgement, and repeats the check if the loaded record did not show its write.
 //
 // The bucket could republish each write instead, but then every waiter would get every record.
 const (
@@ -43,9 +43,9 @@ func (d *distance) pays(trip time.Duration) bool {
 // acknowledgement. After a short delay it wakes the waiter w.Wakes. If w has a deadline, it also loads
 // the record, so that the caller can check that the write met the deadline.
 //
-// Call the returned function answered once the write has returned. If its argument wait is true and
-// the load has started, answered waits for the load and returns the record. Otherwise it returns a
-// zero record.
+// follow returns a function, which the caller must call once the write has returned. If that function's
+// argument wait is true and the load has started, it waits for the load and returns the record. Otherwise
+// it returns a zero record.
 func (s *store) follow(ctx context.Context, v *view, key string, w record.Write) (answered func(wait bool) record.Record) {
 	if !v.follows {
 		return func(bool) record.Record { return record.Record{} }

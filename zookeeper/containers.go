@@ -10,7 +10,7 @@ import (
 
 const (
 	fewContainers = 100              // the client leaves this many of its newest containers for the server to delete
-	containerAge  = 10 * time.Second // the minimum age at which the client deletes a container, because its key may be used again
+	containerAge  = 10 * time.Second // the client deletes no container younger than this, because its key may soon be used again
 )
 
 // containers lists the keys' container nodes that this client has created, so that it can delete them

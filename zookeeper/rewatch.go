@@ -25,7 +25,7 @@ func (r *rewatch) sent(request []byte) {
 		return
 	}
 	switch binary.BigEndian.Uint32(request[8:]) {
-	case opAuth: // never hold back this response: the client sends nothing else until it arrives
+	case opAuth: // never hold back the auth response: the client sends nothing else until it arrives
 	case opSetWatches:
 		r.end()
 	default:
@@ -42,7 +42,7 @@ func (r *rewatch) wait() {
 	}
 	select {
 	case <-r.done:
-	case <-time.After(time.Second): // no such request comes if the client's last watch ended while it was connecting
+	case <-time.After(time.Second): // the client sets no watches if its last one ended while it was connecting
 		r.end()
 	}
 }

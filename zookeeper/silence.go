@@ -32,7 +32,9 @@ func (b *backend) silenceLimit() time.Duration {
 	defer b.mu.Unlock()
 	shortest := b.o.SessionTimeout
 	for _, o := range b.own {
-		if b.servers > 1 || o.data.TTL > minSilenceLimit*3/2 { // with one server, skip very short TTLs: such a claim would expire before a new connection could help
+		// With only one server, ignore very short TTLs. Such a claim would expire before a new connection
+		// could help.
+		if b.servers > 1 || o.data.TTL > minSilenceLimit*3/2 {
 			shortest = min(shortest, o.data.TTL)
 		}
 	}

@@ -62,7 +62,9 @@ func identify(host string) pgconn.ValidateConnectFunc {
 		`SELECT system_identifier FROM pg_control_system()`,
 		`SELECT CASE WHEN NOT pg_is_in_recovery() THEN left(pg_walfile_name(pg_current_wal_lsn()), 8) END`,
 	}
-	var skipped atomic.Int32 // how many queries to omit from the end of the list after one has failed, so that the server logs the error only once
+	// skipped is the number of queries to omit from the end of the list. Once a query has failed, later
+	// connections omit it and those after it, so that the server logs the error only once.
+	var skipped atomic.Int32
 	return func(ctx context.Context, conn *pgconn.PgConn) error {
 		results, err := conn.Exec(ctx, strings.Join(questions[:len(questions)-int(skipped.Load())], "; ")).ReadAll()
 		answers, n := [len(questions)]string{1: host}, 0
