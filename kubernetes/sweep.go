@@ -23,13 +23,16 @@ const (
 	sweepSooner = time.Minute
 )
 
-// A sweeper removes the Leases that pawl has made and nobody has used for a day. It begins when
-// this backend first creates a Lease, because only that adds to them, and then once an hour
-// after a write, or once a minute while it creates many.
-// A sweep that fails is not reported: the Role need not allow it.
+// A sweeper deletes the Leases that pawl has created and nobody has used for a day.
 //
-// Kubernetes has no time to live for a Lease, so nothing else would remove one. The time is a
-// label, so the server selects the few unused Leases, and a short process can afford to ask.
+// Only a write starts a sweep. If the backend has not swept yet, a write that creates a Lease starts
+// one at once, because only such writes add to the number of Leases. Otherwise a sweep is due once an
+// hour, or once a minute while the backend creates many Leases. A failed sweep is not reported, because
+// the user's Role need not allow sweeping.
+//
+// Kubernetes has no time to live for a Lease, so nothing else would remove one. The time after which a
+// Lease may be deleted is in its label untilLabel. The server can therefore select the few unused
+// Leases, which makes a sweep cheap enough even for a short-lived process.
 type sweeper struct {
 	api     *api
 	created atomic.Int64 // the number of Leases created since the last sweep began
@@ -133,8 +136,8 @@ func (l *lease) unused(date time.Time) bool {
 	if hasForeignHolder || l.coordinated() {
 		return false
 	}
-	// The holder must also have expired an hour ago by the clients' clocks. Otherwise one server with a
-	// wrong clock could get a held Lease deleted.
+	// If the Lease names a holder, that holder must also have expired at least an hour ago by the
+	// clients' clocks. Otherwise one API server with a wrong clock could get a held Lease deleted.
 	if l.Spec.HolderIdentity != "" && time.Since(l.Spec.RenewTime) < time.Duration(l.Spec.LeaseDurationSeconds)*time.Second+time.Hour {
 		return false
 	}

@@ -28,5 +28,6 @@ func (b *Backend) Stats() map[string]NodeStats {
 // Config returns a hash of the settings on which all clients of the quorum must agree: the node names
 // and the maximum TTL.
 //
-// Deprecated: [Node].Probe gets the hash, and [New] compares it.
+// Deprecated: You don't need the hash. The quorum passes it to [Node].Probe, and [New] checks that no
+// node stores a different one.
 func (b *Backend) Config() string { return b.config }

@@ -13,10 +13,10 @@ import (
 
 // A receipt lets a script recognise a request that it has carried out already.
 //
-// A proxy may send a request twice and return the second reply, and so does rueidis when a
-// connection's ConnLifetime expires. The duplicate of a release or a forced release finds no claim,
-// which looks like a lost lock. The script that removes a claim therefore stores the request's
-// number in a receipt key for ten seconds, which is longer than any caller waits for a reply.
+// A proxy may send a request twice and return the second reply, and the client library rueidis does the
+// same when a connection's ConnLifetime expires. The duplicate of a release, or of a forced release,
+// finds no claim, which looks like a lost lock. The script that removes a claim therefore stores the
+// request's number in a receipt key for ten seconds, which is longer than any caller waits for a reply.
 type receipt struct {
 	lock   string
 	slot   int

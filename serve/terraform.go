@@ -123,7 +123,8 @@ func (h *Handler) terraformClaims(u user, key string, info lockInfo) (c, bare dr
 func terraformOwner(u user, key string) string { return handle.TerraformMark + digest(u.name, key) }
 
 // lock acquires key for Terraform. If the response is lost, Terraform retries the same request. The
-// retry gets the same grant, because the claim's ID is derived from info.
+// retry gets the same grant, because the claim's ID is derived from the request's body, the argument
+// info.
 func (h *Handler) lock(ctx context.Context, u user, key string, info lockInfo) answer {
 	if info.ID == "" {
 		return failure(http.StatusBadRequest, "the lock has no ID")

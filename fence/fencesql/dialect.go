@@ -80,8 +80,9 @@ RETURNING encode(convert_to(lock_name, getdatabaseencoding()), 'hex'), exclusive
 	// The upsert locks the row, and sees the latest committed values. At REPEATABLE READ a plain SELECT
 	// might see an older snapshot, so the read uses FOR UPDATE.
 	//
-	// MySQL evaluates assignments from left to right, so the second one sees the result of the first.
-	// That is harmless, because a call raises only one of the two numbers.
+	// MySQL evaluates assignments from left to right, so the assignment to the column shared sees the
+	// new value of the column exclusive. That is harmless, because a call raises only one of the two
+	// columns.
 	//
 	// Names are stored as bytes, so that no collation or padding rule makes two names equal.
 	MySQL: {

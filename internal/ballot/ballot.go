@@ -1,7 +1,7 @@
-// Package ballot models one attempt to lock a key on a majority of nodes, from the first request to
-// the last release. It is a pure state machine: it reads no clock, starts no timer and does no I/O.
-// The caller sends the requests that it returns, and feeds it the responses, in any order and
-// however late.
+// Package ballot models one attempt to lock a key on a majority of nodes, from the first request to the
+// last release. It is a pure state machine: it reads no clock, starts no timer and does no I/O. The
+// caller sends the requests that an [Attempt] returns, and feeds the responses to that Attempt, in any
+// order and however late.
 //
 // Each node has its own token counter for the key. A node's value is the token that it granted, and
 // a floor is a number to which a request raises the counter. An attempt is elected when it has won
@@ -9,18 +9,19 @@
 //
 // The rules, with N nodes of which Q = N/2 + 1 are a majority:
 //
-//   - If Q nodes granted the same value, that value is the token. If Q nodes granted differing
-//     values, the token is the greatest of them. Q of the granting nodes must then confirm that
+//   - If Q nodes granted the same value, that value is the token. If Q nodes granted differing values,
+//     the token is the greatest of them. In that second case, Q of the granting nodes must confirm that
 //     they still have the claim, and that their counter has reached the token.
-//   - An attempt is elected only if enough of its TTL is left after all rounds.
+//   - An attempt is elected only if, after all rounds of requests, more of its TTL is left than the
+//     safety margin [Allowance].
 //   - Requests are never cancelled. A node that grants after the election joins the hold, and a
 //     node that grants after the attempt has ended gets a release.
-//   - A release is sent to a node only after its acquire was answered, or when
-//     the node can't grant it any more.
+//   - A release is sent to a node only after that node has responded to the acquire request, or when
+//     the node can't grant that request any more.
 //   - A node votes for a renewal only by renewing the same claim that it granted. The hold is lost
 //     as soon as too few nodes can do that to form a majority.
-//   - A hold is restored on a node (a rejoin) only with a floor that a majority has stored, and
-//     only if the node's own counter is below that floor.
+//   - A rejoin writes the hold to a node that lacks it. A rejoin must carry a floor that a majority has
+//     stored, and succeeds only if the node's own counter is below that floor.
 package ballot
 
 import "time"
@@ -49,7 +50,7 @@ func (o Op) String() string {
 type Request struct {
 	Node  int
 	Op    Op
-	Value uint64        // the token that the node granted; together with the attempt's nonce, it identifies the lock on that node
+	Value uint64        // the token that the node granted; together with the attempt's own claim ID, it identifies the lock on that node
 	Floor uint64        // for Confirm, Renew and Rejoin: the minimum for the node's counter, at least the token
 	At    time.Duration // the earliest time to send the request
 	Round *Round        // the round that the request belongs to, or nil

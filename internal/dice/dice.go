@@ -10,8 +10,8 @@ import (
 
 type key struct{}
 
-// With returns a context in which [N] gets its random numbers from throw. throw may return any number,
-// and is called concurrently.
+// With returns a context in which [N] gets its random numbers from the function throw. That function
+// may return any number, and must be safe for concurrent use.
 func With(ctx context.Context, throw func() uint64) context.Context {
 	return context.WithValue(ctx, key{}, throw)
 }

@@ -38,14 +38,17 @@ func Open(path string, flag int) (*os.File, error) {
 }
 
 // Share makes f, a new file in dir, accessible to the users who may write to dir: see [Mode]. If the
-// caller can't give f to the directory's group, because it is not a member, that group gets no access.
+// calling user is not a member of the directory's group, Share can't make that group the group of f,
+// and the group gets no access.
 func Share(f *os.File, dir string) error {
 	parent, err := os.Stat(dir)
 	if err != nil {
 		return err
 	}
 	owner := parent.Sys().(*syscall.Stat_t)
-	if os.Geteuid() == 0 { // give f to the directory's owner, who would otherwise be locked out after a run as root
+	// If root creates f, make the directory's owner the owner of f. Otherwise that user could not open f
+	// after pawl has run as root.
+	if os.Geteuid() == 0 {
 		_ = f.Chown(int(owner.Uid), -1)
 	}
 	mode := Mode(parent.Mode())

@@ -5,8 +5,8 @@ import (
 	"syscall"
 )
 
-// SyncData flushes f's data and size to disk, but no other metadata. Overwriting a part of the file
-// then needs no commit of the file system's journal.
+// SyncData flushes f's data and size to disk, but no other metadata. If a write only overwrites
+// existing bytes, the flush therefore needs no commit of the file system's journal.
 func SyncData(f *os.File) error {
 	for {
 		err := syscall.Fdatasync(int(f.Fd()))

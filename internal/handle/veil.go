@@ -12,10 +12,10 @@ import (
 // publicly.
 const shownTail = 22
 
-// Veil returns a name for the claim with the given ID that is safe to show publicly. Nobody can build
-// a handle from that name, either for this claim or for another claim of the same client. The name has
-// the form of an ID. It keeps the ID's label and the first eight digits of its client part, because
-// people recognize a claim by those.
+// Veil returns a name for the claim with the given ID that is safe to show publicly. Nobody can build a
+// handle from that name, either for this claim or for another claim of the same client. The name has
+// the form of an ID. It keeps the ID's label and the first eight digits of its client part (see
+// [driver.ID]), because people recognize a claim by those. A hash replaces the rest of the client part.
 //
 // If id is not a pawl ID, it is the whole value that another program has stored, and Veil shows only
 // its hash. That value may be the secret with which the program releases its lock. It may even be

@@ -23,7 +23,8 @@ func TLSConfig(u *storeurl.URL) (*tls.Config, error) {
 	return u.TLS.Config()
 }
 
-// Connect adapts a typed dial function for use as an opener's Connect field.
+// Connect wraps the function dial, which returns a T, in a function that returns any, as the field
+// Connect of a [storeurl.Opener] requires.
 func Connect[T any](dial func(*storeurl.URL) (T, error)) func(*storeurl.URL) (any, error) {
 	return func(u *storeurl.URL) (any, error) {
 		client, err := dial(u)
@@ -43,7 +44,8 @@ func Client[T any](o storeurl.Opener, u *storeurl.URL) (client T, err error) {
 	return c.(T), nil
 }
 
-// Own wraps b, so that its Close also closes everything in owned.
+// Own returns a wrapper of b whose Close also closes the given closers, such as the clients that were
+// created for b.
 func Own(b driver.Backend, owned ...io.Closer) driver.Backend { return &owner{b, owned} }
 
 // An owner is a backend whose Close also closes the clients that were created for it.

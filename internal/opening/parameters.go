@@ -72,7 +72,8 @@ func Login() []storeurl.Parameter {
 	}
 }
 
-// Names returns one parameter for each space-separated word in names. All are parsed by read.
+// Names returns one URL parameter for each space-separated word in the string names. The function read
+// parses the values of all of them.
 func Names(names string, read Read) (list []storeurl.Parameter) {
 	for name := range strings.FieldsSeq(names) {
 		list = append(list, storeurl.Parameter{Name: name, Read: read})
@@ -84,8 +85,8 @@ func Names(names string, read Read) (list []storeurl.Parameter) {
 // locks nor TLS.
 func Ignore(*storeurl.URL, string) error { return nil }
 
-// As returns a [Read] that stores the value under the parameter called name. It fails if that
-// parameter already has a different value.
+// As returns a [Read] for an alias: it stores the value as that of the parameter with the given name.
+// The Read fails if that parameter already has a different value.
 func As(name string) Read {
 	return func(u *storeurl.URL, value string) error {
 		if had := u.Get(name); had != "" && had != value {
@@ -96,8 +97,8 @@ func As(name string) Read {
 	}
 }
 
-// Choice returns a [Read] that looks the value up in meanings, ignoring case, and passes the result to
-// read.
+// Choice returns a [Read] for a parameter with a fixed set of values: the keys of the map meanings. The
+// Read looks the value up in that map, ignoring case, and passes the result to the function read.
 func Choice(read Read, meanings map[string]string) Read {
 	return func(u *storeurl.URL, value string) error {
 		meaning, ok := meanings[strings.ToLower(value)]

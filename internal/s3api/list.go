@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// List returns one page of the object names that begin with the prefix start, and contain no slash
-// after that prefix. For the first page, pass an empty token. For each later page, pass the result
-// next of the previous call. After the last page, next is empty.
+// List returns one page of object names. It lists the names that begin with the argument start, and
+// contain no slash after that part. For the first page, pass an empty token. The second result is the
+// token for the following page, and is empty on the last page.
 func (b *Bucket) List(ctx context.Context, start, token string) (names []string, next string, err error) {
 	query := "/?delimiter=%2F&list-type=2&prefix=" + escape(b.Prefix+start)
 	if token != "" {

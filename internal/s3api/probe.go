@@ -32,10 +32,10 @@ const (
 // A Probe finds out whether a server can store locks safely. Some servers accept a conditional write
 // but ignore its condition. On such a server, every client would get every lock.
 //
-// A probe first writes a test object, which is not a lock. That write must succeed, which detects a
-// cache, an altered ETag, and servers that need If-Match without quotes. The probe then sends two
-// writes whose conditions are false, and reads the object again. Each request must get a definite
-// response.
+// A probe first writes a test object, which is not a lock. The condition of that write is true, so a
+// rejection reveals a cache, a proxy that alters ETags, or a server that needs If-Match without quotes.
+// The probe then sends two writes whose conditions are false, and reads the object again. The probe
+// passes only if each request gets a response that leaves no doubt about its outcome.
 //
 // Each process runs its own probe. A result stored in the bucket could not be trusted, because the
 // server or its proxy can change.
@@ -118,8 +118,8 @@ var errRival = errors.New("other clients keep changing the objects that pawl use
 
 var errForeign = errors.New("belongs to another program")
 
-// ProbeMark is the start of every probe object's content. A probe never overwrites an object without
-// it.
+// ProbeMark is the start of every probe object's content. A probe never overwrites an object whose
+// content starts differently.
 const ProbeMark = `{"about":"pawl tests conditional writes with this object"`
 
 func (p *Probe) read(ctx context.Context) (step, error) {

@@ -21,8 +21,8 @@ func Slug(key string, n int) string {
 	return string(b)
 }
 
-// Name returns key's slug, followed by a hash that makes it unique. Stores keep locks under these
-// names, so this function must never change.
+// Name returns the [Slug] of the first n bytes of key, followed by a hash that makes it unique. Stores
+// keep locks under these names, so this function must never change.
 func Name(key string, n int) string {
 	sum := sha256.Sum256([]byte(key))
 	return fmt.Sprintf("%s-%x", Slug(key, n), sum[:16])

@@ -28,7 +28,9 @@ func (s Server) SameEnsemble(ctx context.Context, other Server, digest string) (
 			same, err = other.resumes(ctx, session)
 		}
 	}
-	return same, cmp.Or(err, end(!same)) // if the other server did not know the session, close it on s: success proves that it had not simply expired
+	// If the other server did not know the session, close the session on s. If that succeeds, the
+	// session was still alive, so the other server did not reject it merely because it had expired.
+	return same, cmp.Or(err, end(!same))
 }
 
 // begin opens a session that a majority of the ensemble knows. The returned function end closes the
@@ -55,8 +57,8 @@ func (s Server) begin(ctx context.Context, digest string) (session login, end fu
 	}
 	if err == nil {
 		// With localSessionsEnabled, the other servers learn of a session only when it first tries to
-		// create an ephemeral node. This create always fails, because the node has neither a parent nor
-		// an ACL.
+		// create an ephemeral node. The following request is such a try. It always fails, because the
+		// node has neither a parent nor an ACL.
 		const path, ephemeral = "/zookeeper/pawl/probe", 1
 		err = request(c, opCreate, binary.BigEndian.AppendUint32(append(appendText(nil, path), make([]byte, 8)...), ephemeral))
 	}

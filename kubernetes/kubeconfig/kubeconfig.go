@@ -33,7 +33,7 @@ func Opener() storeurl.Opener {
 			{Name: "context", Form: "context=name", Help: "Kubernetes: the kubeconfig context (default the current one)"},
 			{Name: "kubeconfig", Form: "kubeconfig=file", Help: "Kubernetes: the kubeconfig (default KUBECONFIG, or ~/.kube/config)"},
 		},
-		Promises: func(*storeurl.URL) storeurl.Promises { return storeurl.Promises{Quorum: true} }, // Kubernetes stores its Leases in etcd
+		Promises: func(*storeurl.URL) storeurl.Promises { return storeurl.Promises{Quorum: true} }, // Kubernetes stores its Leases in etcd, where a write needs a majority
 		Clean:    cleanURL,
 		Connect:  opening.Connect(connect),
 		Open:     openURL,
@@ -44,8 +44,8 @@ func cleanURL(u *storeurl.URL) error {
 	u.Path = strings.TrimRight(u.Path, "/")
 	switch {
 	case u.Path == "":
-		// There is no default: the current context's namespace differs between machines, and an empty
-		// one may come from an unset shell variable.
+		// There is no default namespace. The kubeconfig context's namespace differs between machines, and
+		// an empty namespace in the URL may come from an unset shell variable.
 		return errors.New("it names no namespace: write kubernetes://default, for example")
 	case strings.ContainsAny(u.Path, "./"):
 		return errors.New("it takes only a namespace, and no server or path: write kubernetes://namespace, and choose the cluster with ?context=name")

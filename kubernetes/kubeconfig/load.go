@@ -55,10 +55,10 @@ func load(file, context string) (settings, error) {
 	config, err := loader.ClientConfig()
 	inKubeconfig := chosen != nil && all.Clusters[chosen.Cluster] != nil && all.Clusters[chosen.Cluster].Server != ""
 	if err == nil && file != "" && !inKubeconfig {
-		err = clientcmd.ErrEmptyConfig // client-go fell back to the pod's cluster, but the URL asked for the one in file
+		err = clientcmd.ErrEmptyConfig // client-go fell back to the pod's cluster, but the URL asked for a cluster from its own kubeconfig file
 	}
 	switch {
-	case chosen != nil && all.Clusters[chosen.Cluster] == nil: // reject this, or inside a pod client-go would fall back to the pod's cluster
+	case chosen != nil && all.Clusters[chosen.Cluster] == nil: // the context's cluster is missing: fail, because inside a pod client-go would fall back to the pod's cluster
 		return settings{}, fmt.Errorf("the context %q names the cluster %q, which is not in %s: add it, or choose another with ?context=name", context, chosen.Cluster, files)
 	case clientcmd.IsEmptyConfig(err) && len(contexts) > 0:
 		return settings{}, fmt.Errorf("there is no current context with a server in %s: choose one of %q with ?context=name", files, contexts)

@@ -3,7 +3,8 @@
 //	telemetry := pawlotel.New(nil)
 //	client, err := pawl.New(telemetry.Backend(backend), &pawl.Options{Observer: telemetry.Observer(nil)})
 //
-// They go to the global providers, see [otel.SetMeterProvider] and [otel.SetTracerProvider].
+// The metrics and spans go to the global providers: see [otel.SetMeterProvider] and
+// [otel.SetTracerProvider].
 //
 // [Telemetry.Observer] records these metrics. Each has the attribute pawl.lock.class, which
 // groups keys to limit cardinality: see [Options].
@@ -43,10 +44,9 @@ import (
 
 // Options configure [Telemetry]. A nil *Options means the defaults.
 type Options struct {
-	// Class returns the class of a key, which is an attribute of most metrics. It must
-	// always return the same for a key, and may be called concurrently. By default the
-	// class is the part of the key before the first '/' or ':', so "invoice/42" is an
-	// "invoice".
+	// Class returns the class of a key, which is an attribute of most metrics. It must always return the
+	// same class for a key, and may be called concurrently. By default the class is the part of the key
+	// before the first '/' or ':', so "invoice/42" has the class "invoice".
 	//
 	// There are at most 200 classes. Keys in any further class are counted as "other".
 	Class func(key string) string

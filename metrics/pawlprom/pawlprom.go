@@ -38,9 +38,9 @@ import (
 
 // Options configure [Metrics]. A nil *Options means the defaults.
 type Options struct {
-	// Class returns the class of a key, which is a label of most metrics. It must always
-	// return the same for a key, and may be called concurrently. By default the class is
-	// the part of the key before the first '/' or ':', so "invoice/42" is an "invoice".
+	// Class returns the class of a key, which is a label of most metrics. It must always return the same
+	// class for a key, and may be called concurrently. By default the class is the part of the key
+	// before the first '/' or ':', so "invoice/42" has the class "invoice".
 	//
 	// Prometheus keeps several time series for each class, so there are at most 200 classes. Keys in
 	// any further class are counted as "other".

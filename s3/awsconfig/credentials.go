@@ -47,7 +47,7 @@ func (c *credentials) get(ctx context.Context) (aws.Credentials, error) {
 	keys, err := retrieve(ctx)
 	switch {
 	case err == nil:
-	case ctx.Err() != nil: // the provider keeps running, and a later request gets its keys
+	case ctx.Err() != nil: // the fetch continues in the background, so a later request can use its keys
 		return keys, fmt.Errorf("%w: timed out waiting for credentials: %w", driver.ErrRefused, ctx.Err())
 	case !worked && isLastResort(provider) && !overloaded(err):
 		return keys, denied(noCredentials)
@@ -80,16 +80,17 @@ func (c *credentials) doubt(ctx context.Context, denied aws.Credentials) bool {
 	return c.source != nil && c.source.Doubt(ctx, denied)
 }
 
-// replace fetches new access keys after the server has rejected the keys in the argument refused. It
-// reports whether the request should be retried. That is the case if the new keys differ, or are still
-// being fetched.
+// replace fetches new access keys after the server has rejected the given ones. It reports whether the
+// request should be retried. That is the case if the new keys differ, or are still being fetched.
 func (c *credentials) replace(ctx context.Context, refused aws.Credentials) bool {
 	if c.source != nil {
 		other, late := c.source.Replace(ctx, refused)
 		return other || late != nil
 	}
 	c.mu.Lock()
-	if cache, ok := c.provider.(*aws.CredentialsCache); ok && time.Since(c.replaced) >= time.Second { // at most once a second, because many concurrent requests get the same rejection
+	// Invalidate the cached keys at most once a second, because many concurrent requests get the same
+	// rejection.
+	if cache, ok := c.provider.(*aws.CredentialsCache); ok && time.Since(c.replaced) >= time.Second {
 		c.replaced = time.Now()
 		cache.Invalidate()
 	}

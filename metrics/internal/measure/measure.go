@@ -157,13 +157,13 @@ func Join(first pawl.Observer, next *pawl.Observer) *pawl.Observer {
 	return &o
 }
 
-// Backend wraps b, and calls done after each request. The argument served is true if the store
-// executed the request, or rejected it for a normal reason, such as a lock that is held. done is
-// not called for a request that its caller has cancelled, because that says nothing about the
-// store.
+// Backend returns a wrapper of b that calls the function done after each request. That function's
+// argument served is true if the store executed the request, or rejected it for a normal reason, such
+// as a lock that is held. The function is not called for a request that its caller has cancelled,
+// because that says nothing about the store.
 //
-// Wait and List are not measured. The first takes as long as a lock is held, and the
-// second as long as its caller reads.
+// Wait and List are not measured. Wait takes as long as someone else holds the lock, and List as long
+// as its caller reads the results.
 func Backend(b driver.Backend, done func(op string, took time.Duration, served bool)) driver.Backend {
 	return &backend{b, done}
 }
