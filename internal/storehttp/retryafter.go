@@ -15,7 +15,7 @@ import (
 // requests of a client.
 type retryAfter struct {
 	mu           sync.Mutex // guards the rest
-	busy         *Answer    // // the latest response that requested a pause
+	busy         *Answer    // the latest response that requested a pause
 	since, until time.Time
 }
 
