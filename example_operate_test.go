@@ -119,7 +119,7 @@ func ExampleObserver() {
 		slog.Error("lock lost", "key", lease.Key(), "err", err)
 	}
 	observer.Renewed = func(lease *pawl.Lease, took, left time.Duration) {
-		if left < 10*time.Second { // of a 30 s TTL, so the renewal was late
+		if left < 10*time.Second { // of a 30 s TTL: the renewal was late, so the store is slow
 			late.Add(1)
 		}
 	}
@@ -139,7 +139,7 @@ func ExampleObserver() {
 
 func ExampleLogObserver() {
 	logger := slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{
-		Level: slog.LevelDebug, // at the default level, only waits, failures and losses are logged
+		Level: slog.LevelDebug, // the default level shows only waits, release requests, failures and losses
 		ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 			switch a.Key {
 			case slog.TimeKey, "token", "waited", "held":

@@ -228,8 +228,8 @@ func TestAProxyNamesTheUser(t *testing.T) {
 	}
 }
 
-// The server accepts only loopback names and those in --hosts. Otherwise a foreign web page could make
-// its own name resolve to this machine (DNS rebinding), and then send any header.
+// With --hosts, the server accepts only those names and loopback names. Otherwise a foreign web page
+// could make its own name resolve to this machine (DNS rebinding), and then send any header.
 func TestHostsOfTheServer(t *testing.T) {
 	t.Parallel()
 	_, url := startServer(t, fileURL(t), "--user-header", "X-User", "--hosts", "Locks.example.com")

@@ -237,7 +237,7 @@ func (p *process) empty(key string) {
 	}
 }
 
-// emptyBy waits until key has no holder, and fails the check if it still has one after the deadline.
+// emptyBy waits until key has no claim, and fails the check if it still has one after the deadline.
 func (p *process) emptyBy(deadline time.Time, key string) {
 	p.stage.Helper()
 	p.stage.by(deadline, "the end of all claims on "+key, func() bool { return len(p.inspect(key, 1).Holders) == 0 })

@@ -362,7 +362,7 @@ func TestARefusalThatCanNotBeReadIsNoSuccess(t *testing.T) {
 	}
 }
 
-// If the handler responds with an error, nothing was written, so the guard must not commit.
+// An error response from the handler counts as a failed write, so the guard must not commit.
 func TestAnAnswerThatIsAnErrorFailsTheWrite(t *testing.T) {
 	s := new(spy)
 	resp := post(fencehttp.Guard(s, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no such invoice", 404) }), nil), "/r", "/r lock:x:5")
