@@ -110,7 +110,7 @@ func (p *peer) release(t *testing.T) {
 	}
 }
 
-// Other libraries' locks on a key's node and pawl's locks exclude each other.
+// Other libraries' locks on a key's node and pawl's locks exclude each other, and wait in one queue.
 func TestCuratorAndKazooShareOneQueueWithPawl(t *testing.T) {
 	t.Parallel()
 	addr := zookeeper.SharedServer(t)

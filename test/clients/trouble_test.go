@@ -14,8 +14,7 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// get sends a GET request, and returns the status and the body. It sets the durations in the body to
-// 0.
+// get sends a GET request, and returns the status and the body. It masks the durations in the body.
 func get(t *testing.T, url string, header ...string) (int, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)

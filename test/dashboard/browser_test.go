@@ -117,7 +117,7 @@ type tab struct {
 }
 
 // open opens a tab whose timers and clock are sped up by the factor faster. The test fails if the page
-// writes a console message that is not in expected, which includes violations of its
+// writes a console message that is not in expected. It also fails if the page violates its
 // Content-Security-Policy.
 func (s *site) open(t *testing.T, query string, faster int, expected ...string) *tab {
 	t.Helper()

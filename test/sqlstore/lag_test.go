@@ -57,8 +57,8 @@ func catchUp(t *testing.T, primary, replica *sql.DB) {
 }
 
 // decidesNothing checks that requests that reach a lagging replica are rejected, and never decided
-// from its stale data. The replica must still show the claim gone as a holder, and must receive no
-// later change.
+// from its stale data. Only Inspect may read it. The replica must still show the claim gone as a
+// holder, and must receive no later change.
 func decidesNothing(t *testing.T, d *database, replica string, gone driver.Claim) {
 	ctx, endpoint := t.Context(), testserver.StartProxy(t, d.addr())
 	db := d.connect(endpoint.Addr)

@@ -53,7 +53,7 @@ func (r result) ran() bool {
 }
 
 // judge returns an error if a test has failed, or if a package was not really tested, because all its
-// tests were skipped or it had no freeze.
+// tests were skipped or it had no freeze or pause.
 func (o options) judge(all []result) error {
 	if failed := slices.DeleteFunc(slices.Clone(all), func(r result) bool { return !r.failed }); len(failed) > 0 {
 		return o.listFailures(failed)
