@@ -85,7 +85,7 @@ func Names(names string, read Read) (list []storeurl.Parameter) {
 // locks nor TLS.
 func Ignore(*storeurl.URL, string) error { return nil }
 
-// As returns a [Read] for an alias: it stores the value as that of the parameter with the given name.
+// As returns a [Read] that stores the value as that of the parameter with the given name.
 // The Read fails if that parameter already has a different value.
 func As(name string) Read {
 	return func(u *storeurl.URL, value string) error {

@@ -153,8 +153,8 @@ func (w *Wire) Blackhole() {
 	w.Hold(Replies, time.Hour)
 }
 
-// Hold holds back all data in the direction dir for the duration d, counted from now. It then delivers
-// that data, even if the sender has closed the connection.
+// Hold holds back the data that arrives in the direction dir within the duration d from now. It then
+// delivers that data, even if the sender has closed the connection.
 func (w *Wire) Hold(dir Direction, d time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

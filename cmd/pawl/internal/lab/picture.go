@@ -216,8 +216,8 @@ func (p *picture) arrow(c column, a Anomaly) {
 		case l.Role == Store && stand.Trouble == Fine:
 			grants := kind == Granted && stand.Holder == c.Event.Who
 			did := stand != before[i] || grants
-			// The arrow points at the last store, in lane order, that the event changed. If the event
-			// changed none, the arrow points at the last store that is working.
+			// The arrow points at the last working store, in lane order, that the event changed. If the
+			// event changed none, the arrow points at the last store that is working.
 			if did || !changed {
 				drawn.To = l.Y - barHigh/2
 			}
