@@ -33,7 +33,7 @@ func get(t *testing.T, url string, header ...string) (int, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return resp.StatusCode, regexp.MustCompile(`"(left|age|since|ago)_ms":[0-9]+`).ReplaceAllString(string(answer), `"$1_ms":0`)
+	return resp.StatusCode, regexp.MustCompile(`"(left|age|since|ago)_ms":[0-9]+`).ReplaceAllString(string(answer), `"${1}_ms":0`)
 }
 
 // Two servers behind a load balancer share their state. A lock that one has granted can be inspected,
