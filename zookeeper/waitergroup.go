@@ -50,8 +50,9 @@ func (b *backend) create(dir, stem string, d data) (string, error) {
 }
 
 // list returns the child names of l's container node, which the caller has just read. If l.requester
-// is set and the names can be sorted, it also returns that claim's [front]. If a waiter group's
-// listing is up to date, it returns only the front, and sets l.shared.
+// is set and the names can be sorted, it also returns a [front], which locates that claim among them.
+// If the claim's [waiterGroup] has already listed the children, and that listing is up to date, list
+// sends no request. It then returns the front without the names, and sets l.shared.
 func (b *backend) list(l *line) ([]string, *front, error) {
 	if l.requester == nil {
 		names, _, err := b.conn.Children(l.dir)
@@ -81,7 +82,7 @@ func (b *backend) list(l *line) ([]string, *front, error) {
 		return names, nil, nil
 	}
 
-	f := s.front(l.requester.ID) // before s is shared, and other goroutines can remove names from it
+	f := s.front(l.requester.ID) // before s is shared, because from then on other goroutines can remove names from it
 	if c != nil {
 		c.listing.Store(s)
 	}

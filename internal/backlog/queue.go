@@ -70,7 +70,7 @@ func (q Queue) hidesAfter(id string) bool {
 // A room adds up claims that are to hold a key together.
 type room struct {
 	units    int64
-	capacity int // the smallest that a taken claim names
+	capacity int // the smallest capacity among the claims that take has added
 }
 
 func roomBesideHolders(l *driver.Line) room {
