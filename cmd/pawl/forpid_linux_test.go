@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
+	"github.com/pawlock/pawl/sqlstore"
 )
 
 func TestAScriptThatDiesDuringTheWaitGetsNoLock(t *testing.T) {
@@ -64,6 +65,31 @@ func TestTheRenewerGetsAPasswordThatCanBeReadOnlyOnce(t *testing.T) {
 			polltest.Until(t, "the renewer's release", func() bool {
 				return strings.Contains(shownBy("redis://:sesame@"+server.Addr, test.name), " is free")
 			})
+		})
+	}
+}
+
+func TestTheRenewerFindsNothingOnItsStandardInput(t *testing.T) {
+	t.Parallel()
+	d := startTLSDatabases(t)
+	if err := sqlstore.Migrate(t.Context(), d.postgres, sqlstore.PostgreSQL); err != nil {
+		t.Fatal(err)
+	}
+	url := d.expand.Replace("postgres://postgres@localhost:$PG/postgres?sslmode=require")
+	for _, test := range []struct {
+		variable string
+		want     int
+	}{
+		{"PGPASSFILE", 0}, // the server needs no password
+		{"PGSSLROOTCERT", exitInternal},
+	} {
+		t.Run(test.variable, func(t *testing.T) {
+			script := test.variable + `=/dev/stdin pawl acquire "$0" --ttl 1h --for-pid $$ <"$1"; exit`
+			run := startCommand(t, url, exec.Command("sh", "-c", script, test.variable, d.certs.CA))
+			if ws := run.wait(); ws.ExitStatus() != test.want {
+				t.Fatalf("got wait status %#x, want exit status %d", ws, test.want)
+			}
+			polltest.Until(t, "the release", func() bool { return !isHeld(t, url, test.variable) })
 		})
 	}
 }
