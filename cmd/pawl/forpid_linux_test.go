@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -69,27 +70,61 @@ func TestTheRenewerGetsAPasswordThatCanBeReadOnlyOnce(t *testing.T) {
 	}
 }
 
-func TestTheRenewerFindsNothingOnItsStandardInput(t *testing.T) {
+func TestTheRenewerRereadsAPasswordFileThatIsAlsoStandardInput(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	password := filepath.Join(t.TempDir(), "password")
+	setPassword := func(text string) {
+		if err := os.WriteFile(password, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		server.Do("ACL", "SETUSER", "app", "on", "resetpass", ">"+text, "~*", "&*", "+@all")
+		server.Do("CLIENT", "KILL", "USER", "app")
+	}
+	setPassword("first")
+	script := exec.Command("sleep", "600")
+	if err := script.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer script.Wait()
+	defer script.Process.Kill()
+	acquire := exec.Command("sh", "-c", `pawl acquire k --ttl 1h --for-pid "$0" --password-file "$1" <"$1"`, strconv.Itoa(script.Process.Pid), password)
+	if ws := startCommand(t, "redis://app@"+server.Addr, acquire).wait(); ws != 0 {
+		t.Fatalf("got wait status %#x, want 0", ws)
+	}
+
+	setPassword("second")
+	_ = script.Process.Kill()
+
+	polltest.Until(t, "the renewer's release", func() bool { return strings.Contains(shownBy("redis://"+server.Addr, "k"), " is free") })
+}
+
+func TestTheRenewerDoesNotReadItsOwnPipeAsAFileOfTheStore(t *testing.T) {
 	t.Parallel()
 	d := startTLSDatabases(t)
 	if err := sqlstore.Migrate(t.Context(), d.postgres, sqlstore.PostgreSQL); err != nil {
 		t.Fatal(err)
 	}
 	url := d.expand.Replace("postgres://postgres@localhost:$PG/postgres?sslmode=require")
-	for _, test := range []struct {
-		variable string
-		want     int
-	}{
-		{"PGPASSFILE", 0}, // the server needs no password
-		{"PGSSLROOTCERT", exitInternal},
-	} {
-		t.Run(test.variable, func(t *testing.T) {
-			script := test.variable + `=/dev/stdin pawl acquire "$0" --ttl 1h --for-pid $$ <"$1"; exit`
-			run := startCommand(t, url, exec.Command("sh", "-c", script, test.variable, d.certs.CA))
+	type variant struct {
+		name, prefix string
+		want         int
+	}
+	variants := []variant{
+		{"needed file on standard input", `PGSSLROOTCERT=/dev/stdin <"$1"`, exitInternal},
+		{"unneeded file on standard input", `PGPASSFILE=/dev/stdin <"$1"`, 0}, // the server asks for no password
+	}
+	for fd := 3; fd <= 9; fd++ {
+		variants = append(variants, variant{fmt.Sprint("unneeded file on descriptor ", fd), fmt.Sprintf(`PGPASSFILE=/dev/fd/%d %[1]d<"$1"`, fd), 0})
+	}
+	for _, test := range variants {
+		t.Run(test.name, func(t *testing.T) {
+			script := test.prefix + ` pawl acquire "$0" --ttl 1h --for-pid $$; exit`
+			run := startCommand(t, url, exec.Command("sh", "-c", script, test.name, d.certs.CA))
 			if ws := run.wait(); ws.ExitStatus() != test.want {
 				t.Fatalf("got wait status %#x, want exit status %d", ws, test.want)
 			}
-			polltest.Until(t, "the release", func() bool { return !isHeld(t, url, test.variable) })
+			polltest.Until(t, "the release", func() bool { return strings.Contains(shownBy(url, test.name), " is free") })
 		})
 	}
 }
