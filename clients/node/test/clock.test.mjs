@@ -16,7 +16,7 @@ function testClock(name, play) {
     s.uptime = () => (Math.floor((BOOTED + s.now + s.slept) / s.resolution) * s.resolution) / 1000;
     os.uptime.mock.mockImplementation(s.uptime);
     let date = 0;
-    t.mock.method(Date, "now", () => ++date); // No reading of the uptime is cached.
+    Date.now.mock.mockImplementation(() => ++date); // No reading of the uptime is cached.
     return play(s);
   });
 }

@@ -16,6 +16,15 @@ import { packageTimers } from "./internals.mjs";
 const grant = { token: 7, left_ms: 30_000, waited_ms: 0, handle: "h", holders: [] };
 export const times = (n, f) => Array.from({ length: n }, (_, i) => f(i));
 
+// Until the test ends, the package takes its time from now(), and sees no system suspend.
+export function mockClocks(t, now) {
+  t.mock.method(packageTimers, "now", now);
+  t.mock.method(os, "uptime", () => 0);
+  // The package caches the uptime for the current millisecond of Date.now(). With the real date, the next test could start
+  // from the cached 0, and mistake the step to the real uptime for a suspend.
+  t.mock.method(Date, "now", () => 0);
+}
+
 // A request stays in s.open until the test answers it. If s.status is set, that is the answer at once.
 export function stage(t, options) {
   const s = { now: 0, sent: [], open: [], warnings: [], url: `http://127.0.0.1:1/${randomUUID()}` };
@@ -25,8 +34,7 @@ export function stage(t, options) {
     due.add(timer);
     return timer;
   };
-  t.mock.method(packageTimers, "now", () => s.now);
-  t.mock.method(os, "uptime", () => 0);
+  mockClocks(t, () => s.now);
   t.mock.method(process, "emitWarning", (message) => s.warnings.push(message));
   t.mock.method(packageTimers, "setTimeout", after);
   t.mock.method(packageTimers, "clearTimeout", (timer) => due.delete(timer));
