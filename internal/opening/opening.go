@@ -12,8 +12,8 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// DialTimeout is the timeout of one connection attempt. Package pawl retries after it.
-const DialTimeout = 2 * time.Second
+// ConnectTimeout is the timeout of one connection attempt. Package pawl retries after it.
+const ConnectTimeout = 2 * time.Second
 
 // TLSConfig returns u's TLS configuration, or nil if its scheme does not use TLS.
 func TLSConfig(u *storeurl.URL) (*tls.Config, error) {

@@ -109,8 +109,8 @@ func Choice(read Read, meanings map[string]string) Read {
 	}
 }
 
-// Span returns a parameter whose value is a positive duration.
-func Span(name, example, help string) storeurl.Parameter {
+// DurationParameter returns a parameter whose value is a positive duration.
+func DurationParameter(name, example, help string) storeurl.Parameter {
 	return storeurl.Parameter{Name: name, Form: name + "=" + example, Help: help, Read: func(u *storeurl.URL, value string) error {
 		d, err := time.ParseDuration(value)
 		if err != nil {
@@ -124,7 +124,7 @@ func Span(name, example, help string) storeurl.Parameter {
 	}}
 }
 
-// Duration returns the value of a parameter that [Span] has parsed, or 0 if it is not set.
+// Duration returns the value of a parameter that [DurationParameter] has parsed, or 0 if it is not set.
 func Duration(u *storeurl.URL, name string) time.Duration {
 	d, _ := time.ParseDuration(u.Get(name))
 	return d

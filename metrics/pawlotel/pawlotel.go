@@ -132,7 +132,7 @@ func (t *Telemetry) class(key string) attribute.KeyValue {
 // Observer returns the observer to set in [pawl.Options]. If next is not nil, every event is also
 // passed to next.
 func (t *Telemetry) Observer(next *pawl.Observer) *pawl.Observer {
-	return measure.Join(pawl.Observer{
+	return measure.JoinObservers(pawl.Observer{
 		Acquiring: func(ctx context.Context, key string) {
 			t.waiting.Add(ctx, 1, metric.WithAttributes(t.class(key)))
 		},

@@ -150,7 +150,7 @@ func (m *Metrics) Backend(b driver.Backend) driver.Backend {
 // Observer returns the observer to set in [pawl.Options]. If next is not nil, every event is also
 // passed to next.
 func (m *Metrics) Observer(next *pawl.Observer) *pawl.Observer {
-	return measure.Join(pawl.Observer{
+	return measure.JoinObservers(pawl.Observer{
 		Acquiring: func(ctx context.Context, key string) {
 			m.waiting.WithLabelValues(m.class(key)).Inc()
 		},

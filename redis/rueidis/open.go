@@ -127,7 +127,7 @@ func tuning(u *storeurl.URL) (rueidis.ClientOption, error) {
 	if err != nil || timeout < 0 {
 		return o, errors.New("is not a duration such as 3s")
 	}
-	o.Dialer.Timeout = cmp.Or(timeout, opening.DialTimeout)
+	o.Dialer.Timeout = cmp.Or(timeout, opening.ConnectTimeout)
 	return o, nil
 }
 

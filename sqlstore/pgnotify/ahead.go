@@ -27,7 +27,7 @@ type refusedLogin struct {
 // connectAhead opens a connection before the first request: see sqlcheck.WithAhead.
 func (h *hosts) connectAhead(ctx context.Context) (sqldriver.Conn, error) {
 	if !h.chooses() {
-		ctx, cancel := context.WithTimeout(ctx, opening.DialTimeout)
+		ctx, cancel := context.WithTimeout(ctx, opening.ConnectTimeout)
 		defer cancel()
 		if len(h.each[0].lookup(ctx)) == 1 {
 			return nil, errOneAddress

@@ -15,6 +15,7 @@ var rules = []rule{
 	rootStandsAlone,
 	floorsHold,
 	workIsComplete,
+	modulesAreInLockstep,
 	testingStaysInTests,
 	namesSayWhat,
 	nothingRunsUnasked,
@@ -123,6 +124,31 @@ func workIsComplete(r *repository, report func(string, int, string)) {
 			report(path.Join(dir, "go.mod"), 0, "this module is not in go.work, where the checks and tests look for it")
 		case in && out:
 			report("go.work", 0, dir+" is in go.work, where it raises the versions of all other modules")
+		}
+	}
+}
+
+// modulesAreInLockstep checks that each published module that imports an internal package of the root
+// module also imports internal/lockstep.
+func modulesAreInLockstep(r *repository, report func(string, int, string)) {
+	usesInternal, inLockstep := map[string]bool{}, map[string]bool{}
+	for _, f := range r.files {
+		if f.test || slices.Contains([]string{".", "test", "examples"}, top(f.module)) {
+			continue
+		}
+		for p := range f.imports {
+			dir, ours := within(p)
+			if ours && r.moduleOf(dir) == "." && slices.Contains(strings.Split(dir, "/"), "internal") {
+				usesInternal[f.module] = true
+			}
+			if ours && dir == "internal/lockstep" {
+				inLockstep[f.module] = true
+			}
+		}
+	}
+	for module := range usesInternal {
+		if !inLockstep[module] {
+			report(path.Join(module, "go.mod"), 0, "this module imports internal packages: name the constant of internal/lockstep, so that a mixed build fails")
 		}
 	}
 }

@@ -107,6 +107,8 @@ var planted = []struct {
 		"fence/guard.go:2: fence imports github.com/pawlock/pawl/adapters/x, which is above it"},
 	{"ModuleOutsideWork", "etcd/go.mod", "module github.com/pawlock/pawl/etcd\n",
 		"etcd/go.mod: this module is not in go.work"},
+	{"ModuleOutOfLockstep", "redis/goredis/open.go", "package goredis\nimport \"github.com/pawlock/pawl/internal/opening\"\n",
+		"redis/goredis/go.mod: this module imports internal packages"},
 	{"ToolsInWork", "go.work", "use .\nuse ./redis/goredis\nuse ./tools\n",
 		"go.work: tools is in go.work"},
 	{"TestingOutsideTests", "memory/check.go", "package memory\nimport \"testing\"\n",

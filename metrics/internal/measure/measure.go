@@ -105,9 +105,9 @@ func LostReason(err error) string {
 	return ""
 }
 
-// Join returns an Observer that passes each event to first, and then to next, which may be nil.
+// JoinObservers returns an Observer that passes each event to first, and then to next, which may be nil.
 // first must set the callbacks of the seven events that are measured, and no others.
-func Join(first pawl.Observer, next *pawl.Observer) *pawl.Observer {
+func JoinObservers(first pawl.Observer, next *pawl.Observer) *pawl.Observer {
 	if next == nil {
 		return &first
 	}

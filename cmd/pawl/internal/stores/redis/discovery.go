@@ -22,7 +22,7 @@ func discoveryResponds(ctx context.Context, u *storeurl.URL) bool {
 	errs := make(chan error, len(u.Hosts))
 	for _, h := range u.Hosts {
 		client := goredis.NewClient(&goredis.Options{
-			Addr: h.Addr(), TLSConfig: config, Protocol: 2, DialTimeout: opening.DialTimeout, ReadTimeout: -1,
+			Addr: h.Addr(), TLSConfig: config, Protocol: 2, DialTimeout: opening.ConnectTimeout, ReadTimeout: -1,
 			DialerRetries: 1, MaxRetries: -1, ContextTimeoutEnabled: true, DisableIdentity: true,
 		})
 		defer client.Close()

@@ -78,7 +78,7 @@ func (e *exam) askSentinel(ctx context.Context, s *sentinel, config *tls.Config)
 func (e *exam) readSentinel(ctx context.Context, s *sentinel, config *tls.Config) error {
 	client := goredis.NewSentinelClient(&goredis.Options{
 		Addr: s.addr, Username: e.URL.Get("sentinel_username"), Password: e.URL.Get("sentinel_password"), TLSConfig: config,
-		DialTimeout: opening.DialTimeout, DialerRetries: 1, MaxRetries: -1, ContextTimeoutEnabled: true, DisableIdentity: true,
+		DialTimeout: opening.ConnectTimeout, DialerRetries: 1, MaxRetries: -1, ContextTimeoutEnabled: true, DisableIdentity: true,
 	})
 	defer client.Close()
 	name := e.URL.Path

@@ -29,7 +29,7 @@ func examine(ctx context.Context, of *doctor.Exam) error {
 
 // dial connects to the server at addr (host:port), with TLS if the URL asks for it.
 func (e *exam) dial(ctx context.Context, addr string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, opening.DialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, opening.ConnectTimeout)
 	defer cancel()
 	if !e.URL.Secure() {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
