@@ -61,6 +61,9 @@ ignores paused holders, which no store can prevent, and clock steps, which you c
 			if o.TTL <= 0 {
 				return usage("--ttl 0: every lock needs a positive TTL, such as 30s")
 			}
+			if err := p.requireChosenStore(cmd); err != nil {
+				return err
+			}
 			report, err := p.examine(o)
 			if err != nil {
 				return err

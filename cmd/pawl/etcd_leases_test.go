@@ -39,7 +39,7 @@ func TestNoCommandLeavesALeaseOfEtcd(t *testing.T) {
 	for name, run := range map[string]func(ttl int64){
 		"run":                   shell(`pawl run k$1 --ttl $1 -- true`, exitOK),
 		"run that is killed":    shell(`pawl run k$1 --ttl $1 -- sh -c 'kill $$'`, 128+int(syscall.SIGTERM)),
-		"once that is to retry": shell(`pawl once k$1 --every 1h --ttl $1 -- sh -c 'exit 75'`, exitBusy),
+		"once that is to retry": shell(`pawl once k$1 --every 1h --ttl $1 --retry-on 75 -- sh -c 'exit 75'`, exitBusy),
 		"release":               shell(`pawl acquire k$1 --ttl $1 --handle-file h && pawl release k$1 --handle-file h`, exitOK),
 		"acquire that fails":    shell(`pawl acquire k$1 --ttl $1 1</dev/null`, exitInternal),
 		"serve": func(ttl int64) {

@@ -96,7 +96,7 @@ func entryArguments(t *testing.T, url, entry, key string, o commandOutcome) []st
 	case "also": // pawl acquires that lock first, so it is the one that expires first
 		return append([]string{"run", key, "--also", "also-" + key}, ttl...)
 	case "once":
-		return append([]string{"once", key, "--every", "2h"}, ttl...)
+		return append([]string{"once", key, "--every", "2h", "--retry-on", "75"}, ttl...)
 	case "step":
 		file := filepath.Join(t.TempDir(), "handle")
 		if code, _ := ask(t, url, append([]string{"acquire", key, "--handle-file", file}, ttl...)...); code != 0 {

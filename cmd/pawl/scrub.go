@@ -45,6 +45,9 @@ const serverURL = `^(?i)(https?://)(?:[^/?#]*@)?((?:[\w.-]+|\[[\w:.%]+\])(?::\d+
 
 // scrubURL returns raw without its secrets.
 func scrubURL(raw string, used *storeurl.URL) string {
+	if raw == open.Local {
+		return raw
+	}
 	u, err := open.Parse(raw)
 	if err != nil {
 		if parts := regexp.MustCompile(serverURL).FindStringSubmatch(raw); parts != nil {

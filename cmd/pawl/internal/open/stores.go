@@ -31,8 +31,14 @@ func Stores() []doctor.Store {
 // Default returns the URL of the store that pawl uses if the user has chosen none.
 func Default() (*storeurl.URL, error) { return file.Default() }
 
-// Parse parses the URL of any kind of store. Its errors never contain a password.
+// Local is the word that chooses the store of [Default] in place of a URL.
+const Local = "local"
+
+// Parse parses the URL of any kind of store, or [Local]. Its errors never contain a password.
 func Parse(raw string) (*storeurl.URL, error) {
+	if raw == Local {
+		return Default()
+	}
 	var openers []storeurl.Opener
 	for _, s := range Stores() {
 		openers = append(openers, s.Opener)
