@@ -8,7 +8,7 @@ import (
 func TestAllPartsHaveOneVersion(t *testing.T) {
 	t.Parallel()
 	for name, pattern := range map[string]string{
-		"CHANGELOG.md":                   `^## (.*)`,
+		"CHANGELOG.md":                   `^## (\d.*)`,
 		"clients/python/pyproject.toml":  `^version = "(.*)"`,
 		"clients/node/package.json":      `"version": "(.*)"`,
 		"clients/node/package-lock.json": `"version": "(.*)"`,

@@ -40,15 +40,26 @@ func TestPackagesWorkWithTheServerOfAnotherVersion(t *testing.T) {
 
 // pythonScenario returns the command line that plays the scenario with the package in source.
 func pythonScenario(t *testing.T, source string) []string {
-	return []string{"env", "PYTHONPATH=" + filepath.Join(source, "clients/python/src"), testserver.Conda(t, "python", "python"), "-B", "testdata/scenario.py"}
+	return append(python(t, source), "testdata/scenario.py")
 }
 
-// nodeScenario is pythonScenario for Node. It compiles the package first.
+// python returns the command line of a Python that imports the package in source.
+func python(t *testing.T, source string) []string {
+	return []string{"env", "PYTHONPATH=" + filepath.Join(source, "clients/python/src"), testserver.Conda(t, "python", "python"), "-B"}
+}
+
+// nodeScenario is pythonScenario for Node.
 func nodeScenario(t *testing.T, source string) []string {
-	compiler, dist := typescript(t), t.TempDir()
+	dist := t.TempDir()
+	compileNode(t, source, dist)
+	return []string{"node", "testdata/scenario.cjs", dist}
+}
+
+// compileNode compiles the Node package in source into dist.
+func compileNode(t *testing.T, source, dist string) {
+	compiler := typescript(t)
 	outputOf(t, "node", filepath.Join(compiler, "bin/tsc"), "--project", filepath.Join(source, "clients/node"),
 		"--typeRoots", filepath.Join(compiler, "../@types"), "--noCheck", "--declaration", "false", "--outDir", dist)
-	return []string{"node", "testdata/scenario.cjs", dist}
 }
 
 // outputOf runs a command line. The test ends if the command fails or hangs.

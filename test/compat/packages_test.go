@@ -13,6 +13,7 @@ import (
 
 func TestTheSurfaceOfThePackagesStays(t *testing.T) {
 	last := lastRelease(t)
+	m := manualOf(t, last)
 	for language, tt := range map[string]struct {
 		command func(t *testing.T, source string) *exec.Cmd
 		facts   []string // a sample that every release's surface must contain
@@ -28,9 +29,11 @@ func TestTheSurfaceOfThePackagesStays(t *testing.T) {
 	} {
 		t.Run(language, func(t *testing.T) {
 			was, is := surfaceOf(t, tt.command(t, last.source)), surfaceOf(t, tt.command(t, "../.."))
-			for _, fact := range was.missing(is) {
-				t.Errorf("gone or changed since %s: %s", last.name, fact)
-			}
+			checkBreaks(t, language, slices.DeleteFunc(was.missing(is), func(fact string) bool {
+				name, _, _ := strings.Cut(strings.TrimPrefix(fact, "new "), " ")
+				name, _, _ = strings.Cut(name, ".__") // a special method is shown with its class
+				return !m.shows(name)
+			}))
 			for _, fact := range slices.DeleteFunc(tt.facts, func(fact string) bool { return was[fact] }) {
 				t.Errorf("got a surface without %q: this test does not look where it should", fact)
 			}

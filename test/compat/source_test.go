@@ -7,7 +7,6 @@ import (
 	"go/token"
 	"go/types"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -91,14 +90,17 @@ func basicTypes(t *testing.T, dir string) func(file string, typ ast.Expr) string
 	}
 }
 
-func objectsIn(t *testing.T, dir string) (all []object) {
+// objectsIn returns the structs of the CLI and the server, with the JSON fields that shown accepts. It
+// leaves out a struct with mostly other fields, which is a private message or a stored format.
+func objectsIn(t *testing.T, dir string, shown func(string) bool) (all []object) {
 	basicType := basicTypes(t, dir)
 	inspect(t, dir, func(file string, n ast.Node) {
 		s, ok := n.(*ast.StructType)
-		if !ok {
+		isOutput := strings.HasPrefix(file, "cmd/") || strings.HasPrefix(file, "serve/")
+		if !ok || !isOutput {
 			return
 		}
-		fields := surface{}
+		fields, public, private := surface{}, 0, 0
 		for _, f := range s.Fields.List {
 			if f.Tag == nil {
 				continue
@@ -107,6 +109,11 @@ func objectsIn(t *testing.T, dir string) (all []object) {
 			if name == "" || name == "-" {
 				continue
 			}
+			if !shown(name) {
+				private++
+				continue
+			}
+			public++
 			fields.add("%s", name)
 			if basic := basicType(file, f.Type); basic != "" {
 				fields.add("%s as %s", name, basic)
@@ -115,7 +122,7 @@ func objectsIn(t *testing.T, dir string) (all []object) {
 				fields.add("%s always", name)
 			}
 		}
-		if len(fields) > 0 {
+		if public > private {
 			all = append(all, object{file, fields})
 		}
 	})
@@ -124,9 +131,9 @@ func objectsIn(t *testing.T, dir string) (all []object) {
 
 // missingFields returns the JSON fields that exist in the source tree old, but not in later. A struct
 // may have been moved or renamed, so each is compared with its closest match.
-func missingFields(t *testing.T, old, later string) (missing []string) {
-	candidates := objectsIn(t, later)
-	for _, o := range objectsIn(t, old) {
+func missingFields(t *testing.T, old, later string, shown func(string) bool) (missing []string) {
+	candidates := objectsIn(t, later, anyName)
+	for _, o := range objectsIn(t, old, shown) {
 		fewest := o.fields.missing(nil)
 		for _, c := range candidates {
 			if m := o.fields.missing(c.fields); len(m) < len(fewest) {
@@ -140,14 +147,11 @@ func missingFields(t *testing.T, old, later string) (missing []string) {
 	return missing
 }
 
+func anyName(string) bool { return true }
+
 func TestASurfaceKnowsAFieldByHowItIsWritten(t *testing.T) {
 	source := func(field, rest string) string {
-		dir := t.TempDir()
-		text := "package p\ntype o struct{ N " + field + " `json:\"n\"` }\n" + rest
-		if err := os.WriteFile(filepath.Join(dir, "p.go"), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return dir
+		return tree(t, map[string]string{"serve/p.go": "package p\ntype o struct{ N " + field + " `json:\"n\"` }\n" + rest})
 	}
 	old := source("int64", "")
 	for _, c := range []struct {
@@ -159,7 +163,7 @@ func TestASurfaceKnowsAFieldByHowItIsWritten(t *testing.T) {
 		{"count", "type count string", true},
 		{"count", "type count int64\nfunc (*count) MarshalText() ([]byte, error)", true},
 	} {
-		if got := missingFields(t, old, source(c.field, c.rest)); (len(got) > 0) != c.changed {
+		if got := missingFields(t, old, source(c.field, c.rest), anyName); (len(got) > 0) != c.changed {
 			t.Errorf("%s, %q: got %q, want a change: %t", c.field, c.rest, got, c.changed)
 		}
 	}

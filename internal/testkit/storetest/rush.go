@@ -101,9 +101,9 @@ type Connection struct {
 
 // BenchmarkRush measures the throughput of one lock with 8 and 32 clients, whose requests to the
 // server at addr are delayed by 5 ms. It then measures the renewal latency of a share's holder,
-// connected by the function holder, while 8 clients contend for the other share, with and without that
+// while 8 clients contend for the other share, with and without that
 // delay. Each case runs for 5 s per iteration.
-func BenchmarkRush(b *testing.B, addr string, connect, holder func(b *testing.B, addr string) Connection) {
+func BenchmarkRush(b *testing.B, addr string, connect func(b *testing.B, addr string) Connection) {
 	const period, delay = 5 * time.Second, 5 * time.Millisecond
 	for _, n := range []int{8, 32} {
 		b.Run(fmt.Sprintf("clients=%d", n), func(b *testing.B) {
@@ -129,7 +129,7 @@ func BenchmarkRush(b *testing.B, addr string, connect, holder func(b *testing.B,
 	for _, c := range [][2]time.Duration{{delay, 10 * time.Millisecond}, {0, 50 * time.Millisecond}} {
 		b.Run(fmt.Sprintf("holder=%v,others=%v", c[1], c[0]), func(b *testing.B) {
 			backends, _ := connectMany(b, 8, delayed(b, addr, c[0]), connect)
-			r, distant := &Rush{Key: b.Name(), Capacity: 2}, holder(b, delayed(b, addr, c[1]).Addr)
+			r, distant := &Rush{Key: b.Name(), Capacity: 2}, connect(b, delayed(b, addr, c[1]).Addr)
 			defer distant.Close()
 			held := r.Hold(b, distant)
 			defer r.Start(b, backends)()
