@@ -12,6 +12,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/file"
+	"github.com/pawlock/pawl/internal/testkit/periodtest"
 )
 
 func TestAClaimUnderWhichNobodyWorksAgesByTheWallClockAfterAReboot(t *testing.T) {
@@ -63,7 +64,7 @@ func startJob(t *testing.T, m *machine, dir string) (*pawl.Lease, error) {
 	client, err := pawl.New(m.open(t, dir), &pawl.Options{TTL: time.Hour})
 	wantErr(t, "New", err, nil)
 	t.Cleanup(func() { client.Close() })
-	return client.Once("k", 22*time.Hour).Lock().TryAcquire(t.Context())
+	return client.Once("k", periodtest.Interval(22*time.Hour)).Lock().TryAcquire(t.Context())
 }
 
 func TestADailyJobRunsOnceADayOnAMachineThatIsOffAtNight(t *testing.T) {

@@ -20,8 +20,8 @@ func (b hintingBackend) Traits() driver.Traits {
 
 func TestOnlyATimeThatIsTooLongGetsTheHintOfTheStore(t *testing.T) {
 	h := newHandler(t, hintingBackend{memory.New(nil)}, nil)
-	for _, field := range []string{"ttl_ms", "every_ms"} {
-		for value, hinted := range map[int]bool{60_001: true, -1: false} {
+	for field, tooLong := range map[string]int{"ttl_ms": 60_001, "every_ms": 65_456} {
+		for value, hinted := range map[int]bool{tooLong: true, -1: false} {
 			got := fmt.Sprint(want(t, 400, h, "POST", "/v1/acquire", object{"key": "k", field: value}))
 			if strings.Contains(got, "Try another prefix") != hinted {
 				t.Errorf("%s %d: got %s, want the hint: %t", field, value, got, hinted)

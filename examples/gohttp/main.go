@@ -145,7 +145,7 @@ func (s service) fenced(ctx context.Context, key string, work func(context.Conte
 	return tx.Commit(context.WithoutCancel(ctx)) // an interrupted commit can still succeed, so wait for its result
 }
 
-// writeReports runs in every process. The period is shorter than the schedule's interval, or runs would be skipped.
+// writeReports runs in every process. With half of its short interval, even a start that is seconds late blocks no run.
 func (s service) writeReports(stopping context.Context) {
 	for {
 		select {

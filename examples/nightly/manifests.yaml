@@ -22,7 +22,7 @@ spec:
           containers:
             - name: report
               image: registry.example.com/report:1.0
-              command: ["pawl", "once", "--every", "22h", "--max-runtime", "6h", "-E", "0", "nightly", "--", "/usr/local/bin/report"]
+              command: ["pawl", "once", "--every", "24h", "--max-runtime", "6h", "-E", "0", "nightly", "--", "/usr/local/bin/report"]
               env:
                 - name: NAMESPACE
                   valueFrom: {fieldRef: {fieldPath: metadata.namespace}}

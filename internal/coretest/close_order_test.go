@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
+	"github.com/pawlock/pawl/internal/testkit/periodtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
 )
@@ -141,7 +142,7 @@ func TestCloseUsesUpThePeriodsOfAMultiOnlyIfItsWorkRuns(t *testing.T) {
 					c := newClient(t, &backendtest.Faulty{Backend: memory.New(store), After: backendtest.Sleep(time.Millisecond, backendtest.Acquire)}, nil)
 					time.AfterFunc(test.closeAt, func() { c.Close() })
 					ran := false
-					c.Multi(c.Once("a", time.Hour).Lock(), c.Once("b", time.Hour).Lock()).Do(t.Context(), func(ctx context.Context, _ pawl.MultiLease) error {
+					c.Multi(c.Once("a", periodtest.Interval(time.Hour)).Lock(), c.Once("b", periodtest.Interval(time.Hour)).Lock()).Do(t.Context(), func(ctx context.Context, _ pawl.MultiLease) error {
 						ran = true
 						<-ctx.Done()
 						return nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/handle"
+	"github.com/pawlock/pawl/internal/testkit/periodtest"
 	"github.com/pawlock/pawl/serve"
 )
 
@@ -78,7 +79,7 @@ func (c caller) lockOverHTTP(ctx context.Context) {
 		body["weight"], body["slots"] = h.size.weight, slots
 	case 2:
 		h.period = c.period()
-		body["every_ms"] = h.period.Milliseconds()
+		body["every_ms"] = periodtest.Interval(h.period).Milliseconds()
 	}
 	if !c.oneIn(3) {
 		body["id"] = fmt.Sprintf("%016x%016x", c.next(), c.next())

@@ -87,7 +87,7 @@ class AppController {
 class Reports {
   constructor(private readonly locks: Client, private readonly db: DataSource) {}
 
-  // Every worker calls this. The period is shorter than the schedule's interval, or runs would be skipped.
+  // Every worker calls this. With half of its short interval, even a start that is seconds late blocks no run.
   // With waitForCompletion, the shutdown waits for a report in progress.
   @Cron(`*/${REPORT_SECONDS} * * * * *`, { waitForCompletion: true })
   async write(): Promise<void> {

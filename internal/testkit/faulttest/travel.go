@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/testkit/periodtest"
 )
 
 // repeatedAcquire sends the same acquire twice, and then renews with the first grant.
@@ -141,7 +142,7 @@ func oldHandle(p *play) {
 func period(p *play) {
 	every := min(3*p.ttl, cmp.Or(p.traits.MaxTTL, 3*p.ttl))
 	end := time.Now().Add(every)
-	h := p.tryFree("the subject's run", p.subject.Once(p.key, every).Lock(), writer)
+	h := p.tryFree("the subject's run", p.subject.Once(p.key, periodtest.IntervalOn(p.traits, every)).Lock(), writer)
 	p.letTimePass()
 	p.step("renew", func() { p.keep(h, "renews", h.lease.Renew) })
 	handle := p.detach(h)

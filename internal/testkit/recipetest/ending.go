@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/testkit/periodtest"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
@@ -205,11 +206,11 @@ func once() []check {
 		{"the_period_is_over_when_it_is", func(s *stage) {
 			period := 2 * s.ttl
 			began := time.Now()
-			if err := s.grant(s.ctx, func() error { return s.once(s.a.Once(s.key("k"), period), func() {}) }); err != nil {
+			if err := s.grant(s.ctx, func() error { return s.once(s.a.Once(s.key("k"), periodtest.IntervalOn(s.traits, period)), func() {}) }); err != nil {
 				s.Fatalf("the first: got %v, want a run", err)
 			}
 			s.sleeps()
-			s.release(s.acquire(s.b.Once(s.key("k"), period).Lock())) // waits without a place in the queue
+			s.release(s.acquire(s.b.Once(s.key("k"), periodtest.IntervalOn(s.traits, period)).Lock())) // waits without a place in the queue
 			s.notBefore(time.Now(), began, period, "the next")
 		}},
 		{"others_see_that_it_is_done", func(s *stage) {
@@ -225,12 +226,22 @@ func once() []check {
 			s.release(lease)
 			polltest.Until(s.T, "a holder that is done", shows(true))
 		}},
+		{"an_unfinished_run_is_reported", func(s *stage) {
+			key, every := s.key("k"), periodtest.IntervalOn(s.traits, s.ttl)
+			lease := s.acquire(s.a.Once(key, every).Lock())
+			time.Sleep(s.ttl)
+			polltest.Until(s.T, "ErrOverrun", func() bool {
+				_, err := s.b.Once(key, every).Do(s.ctx, func(context.Context, *pawl.Lease) error { return nil })
+				return errors.Is(err, pawl.ErrOverrun)
+			})
+			s.release(lease)
+		}},
 		{"a_crash_uses_it_up", func(s *stage) {
 			period := shortTTL
 			c, line := s.severable(&pawl.Options{Label: "crashes"})
 			s.available(c.Mutex(s.key("k")), 1) // connect before the single attempt
 			began := time.Now()
-			ran, err := s.mustRun(c.Once(s.key("k"), period), func(context.Context, *pawl.Lease) error {
+			ran, err := s.mustRun(c.Once(s.key("k"), periodtest.IntervalOn(s.traits, period)), func(context.Context, *pawl.Lease) error {
 				line.cut()
 				return pawl.ErrRetry // the release never reaches the store
 			})

@@ -12,6 +12,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
+	"github.com/pawlock/pawl/internal/testkit/periodtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
 )
@@ -172,7 +173,7 @@ func TestOnlyAnExpiredLeaseGetsNoGracePeriod(t *testing.T) {
 				j := newManualJob(t, test.ttl)
 				lock := j.client.Mutex("k")
 				if test.period > 0 {
-					lock = j.client.Once("k", test.period).Lock()
+					lock = j.client.Once("k", periodtest.Interval(test.period)).Lock()
 				}
 				lease := j.acquire(t, lock)
 				j.start(t, lease, max(test.ttl, test.period))
@@ -231,7 +232,7 @@ func TestAFailedRenewalReportsTheTimeSinceTheGrant(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				j := newManualJob(t, pawl.DefaultTTL)
-				lease := j.acquire(t, j.client.Once("k", period).Lock())
+				lease := j.acquire(t, j.client.Once("k", periodtest.Interval(period)).Lock())
 				if started {
 					j.start(t, lease, period)
 				}

@@ -1,0 +1,64 @@
+package period_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/period"
+)
+
+func TestThePeriodEndsBeforeTheNextTick(t *testing.T) {
+	exact := driver.Traits{Name: "redis", MinTTL: 10 * time.Millisecond}
+	etcd := driver.Traits{Name: "etcd", MinTTL: 2 * time.Second, TTLStep: time.Second}
+	s3 := driver.Traits{Name: "s3", MinTTL: time.Second, LateExpiry: 4 * time.Second}
+	limited := driver.Traits{Name: "quorum", MaxTTL: 55 * time.Second}
+	for _, test := range []struct {
+		traits         driver.Traits
+		interval, want time.Duration
+		refusal        string
+	}{
+		{exact, time.Hour, 55 * time.Minute, ""},
+		{exact, 24 * time.Hour, 22 * time.Hour, ""},
+		{exact, 10 * time.Second, 9167 * time.Millisecond, ""},
+		{exact, time.Millisecond, time.Millisecond, ""},
+		{exact, 3600, 0, "with its unit"},
+		{etcd, 10 * time.Second, 9 * time.Second, ""},
+		{etcd, 3 * time.Second, 2 * time.Second, ""},
+		{etcd, 2 * time.Second, 0, "at least 3s"},
+		{s3, time.Hour, 55 * time.Minute, ""},
+		{s3, 10 * time.Second, 6 * time.Second, ""},
+		{s3, 5 * time.Second, time.Second, ""},
+		{s3, 4 * time.Second, 0, "at least 5s"},
+		{limited, time.Minute, 55 * time.Second, ""},
+		{limited, 61 * time.Second, 0, "the longest period in this store is 55s"},
+	} {
+		err := period.Validate("Every", test.interval, 0, test.traits)
+		got := period.Of(test.interval, test.traits)
+		switch {
+		case test.refusal == "" && (err != nil || got != test.want):
+			t.Errorf("%v on %s: got %v and %v, want %v", test.interval, test.traits.Name, got, err, test.want)
+		case test.refusal != "" && (err == nil || !strings.Contains(err.Error(), test.refusal)):
+			t.Errorf("%v on %s: got %v, want an error with %q", test.interval, test.traits.Name, err, test.refusal)
+		}
+	}
+}
+
+func TestOnlyAnUnfinishedRunIsAnOverrun(t *testing.T) {
+	for _, test := range []struct {
+		name   string
+		holder driver.Holder
+		want   bool
+	}{
+		{"running", driver.Holder{Held: true, Age: time.Hour}, true},
+		{"finished", driver.Holder{Held: true, Done: true, Age: time.Hour}, false},
+		{"waiting", driver.Holder{Age: time.Hour}, false},
+		{"foreign", driver.Holder{Held: true, Foreign: true, Age: time.Hour}, false},
+		{"unknown age", driver.Holder{Held: true, Age: -1}, false},
+	} {
+		if got := period.Overrun(test.holder, time.Minute, 0); got != test.want {
+			t.Errorf("%s: got %t, want %t", test.name, got, test.want)
+		}
+	}
+}
