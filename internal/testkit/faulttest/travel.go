@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/testkit/periodtest"
 )
 
@@ -125,7 +126,7 @@ func oldHandle(p *play) {
 	handle, beside := p.detach(h), p.acquire(p.rival, reader)
 	p.step("resume", func() {
 		err := p.insist("the handle of the writer is resumed", func(ctx context.Context) error {
-			_, err := p.subject.Resume(ctx, old)
+			_, err := p.subject.Resume(ctxvalue.ShareHandle(ctx), old)
 			return err
 		})
 		if !errors.Is(err, pawl.ErrLost) {
@@ -164,10 +165,11 @@ func (p *play) detach(h *hold) (handle string) {
 	return handle
 }
 
-// resume resumes handle, and stores the new lease in h.
+// resume resumes handle, and stores the new lease in h. Like the CLI it takes no marker, so that every
+// fault hits the claim that travels.
 func (p *play) resume(h *hold, handle string) {
 	p.keep(h, "resumes", func(ctx context.Context) (err error) {
-		h.lease, err = p.subject.Resume(ctx, handle)
+		h.lease, err = p.subject.Resume(ctxvalue.ShareHandle(ctx), handle)
 		return err
 	})
 }

@@ -277,6 +277,22 @@ func once() []check {
 				}
 			}
 		}},
+		{"a_handle_has_one_lease_at_a_time", func(s *stage) {
+			handle, err := polltest.Value(s.ctx, polltest.Answer, s.acquire(s.a.Mutex(s.key("k"))).Detach)
+			if err != nil {
+				s.Fatalf("detach: %v", err)
+			}
+			var lease *pawl.Lease
+			polltest.UntilNil(s.T, "the first Resume", func() error {
+				lease, err = s.b.Resume(s.ctx, handle)
+				return err
+			})
+			second := func(ctx context.Context) (*pawl.Lease, error) { return s.a.Resume(ctx, handle) }
+			if _, err := polltest.Value(s.ctx, polltest.Answer, second); !errors.Is(err, pawl.ErrHeld) {
+				s.Errorf("the second Resume: got %v, want ErrHeld", err)
+			}
+			s.release(lease)
+		}},
 		{"minimum_hold", func(s *stage) {
 			c, _ := s.severable(&pawl.Options{Label: "short", MinHold: shortTTL + s.ttl})
 			began := time.Now()

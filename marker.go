@@ -1,0 +1,117 @@
+package pawl
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/ctxvalue"
+	"github.com/pawlock/pawl/internal/handle"
+	"github.com/pawlock/pawl/internal/retry"
+	"github.com/pawlock/pawl/internal/term"
+)
+
+// Two processes that resume one handle send the same claim ID, so the store can't tell them apart.
+// Resume therefore first acquires a marker: an ordinary mutex, whose key is derived from the claim. The
+// Python and Node packages use the same key.
+//
+// The marker is released only when this process can no longer affect the claim. If the claim's release
+// may still be in flight, the marker is left to expire, or that release could end the lease of the next
+// process that resumes the handle.
+
+// markerKey returns the key of the marker for h. It is a digest, because the claim ID is a secret, and
+// because h.Key may already be as long as the store allows.
+func markerKey(h handle.Handle) string {
+	sum := sha256.Sum256([]byte(h.ID + "\n" + h.Key))
+	return "pawl-resumed/" + hex.EncodeToString(sum[:16])
+}
+
+// acquireMarker makes one attempt to acquire the marker for h. It returns nil and no error if the caller
+// is the CLI, or if the store will never grant the marker.
+func (c *Client) acquireMarker(ctx context.Context, h handle.Handle) (*Lease, error) {
+	if ctxvalue.HandleShared(ctx) {
+		return nil, nil
+	}
+
+	own := &Client{shared: c.shared, holdsMarkers: true}
+	own.opts = Options{TTL: h.TTL, Grace: c.opts.Grace, Drift: c.opts.Drift, Handover: 1, Label: c.opts.Label, Observer: new(Observer)}
+	marker, err := own.Mutex(markerKey(h)).TryAcquire(ctx)
+	if failed, ok := errors.AsType[*Error](err); ok {
+		err = failed.Err // the caller's error names the key of the handle
+	}
+
+	switch {
+	case err == nil, interrupted(ctx, err):
+		return marker, err
+	case retry.Blocked(err):
+		return nil, retry.ErrBlocked
+	case errors.Is(err, ErrHeld):
+		return nil, fmt.Errorf("the handle is already resumed: %w", err)
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, ErrInvalid):
+		return nil, nil
+	}
+	return nil, err
+}
+
+// attachMarker makes k the owner of marker, which may be nil. If the marker is lost, another process can
+// resume the handle, so k is lost too. No other goroutine knows k yet.
+func (k *claim) attachMarker(marker *Lease) {
+	if marker == nil {
+		return
+	}
+	k.marker = marker
+	ended := marker.Context(context.Background())
+	context.AfterFunc(ended, func() {
+		lost, ok := errors.AsType[*LostError](context.Cause(ended))
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		if ok && k.term.State() == term.Live {
+			k.lose(lost)
+		}
+	})
+}
+
+// takeMarker returns the marker of k, or nil. The caller must end it. It is called with mu held.
+func (k *claim) takeMarker() *Lease {
+	marker := k.marker
+	k.marker = nil
+	return marker
+}
+
+// endMarkerAfterLoss ends the marker of k, whose lease is lost. It is called with mu held.
+func (k *claim) endMarkerAfterLoss() {
+	marker := k.takeMarker()
+	switch {
+	case marker == nil:
+	case k.nothingToRelease: // the store has reported the loss
+		k.client.background(func() { endMarker(marker, nil) })
+	default: // the store may still have the claim, and Release will withdraw it
+		marker.abandon()
+	}
+}
+
+// endMarker ends marker, which may be nil. The argument released is the result of its lock's release.
+func endMarker(marker *Lease, released error) {
+	switch {
+	case marker == nil:
+	case released == nil, errors.Is(released, driver.ErrLost):
+		_ = marker.Release(context.Background()) // on failure, Release keeps retrying in the background
+	default:
+		marker.abandon()
+	}
+}
+
+// abandon stops renewing l, and leaves its key to expire.
+func (l *Lease) abandon() {
+	k := l.claim
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if l.cause == nil {
+		k.term.Release(k.client.now())
+		k.end(ErrReleased)
+	}
+}
