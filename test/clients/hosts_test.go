@@ -26,6 +26,7 @@ func save(t *testing.T, dir, code string) {
 const djangoSettings = `# settings.py
 SECRET_KEY, ALLOWED_HOSTS, ROOT_URLCONF, INSTALLED_APPS = "test", ["*"], "urls", ["shop"]
 DEFAULT_AUTO_FIELD, TIME_ZONE = "django.db.models.AutoField", "UTC"
+LOGGING = {"version": 1, "handlers": {"stderr": {"class": "logging.StreamHandler"}}, "root": {"handlers": ["stderr"]}}
 DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "ATOMIC_REQUESTS": True, "CONN_MAX_AGE": None,
     "USER": "postgres", "HOST": "127.0.0.1", "PORT": %s, "NAME": %q}}
 `
@@ -90,13 +91,18 @@ func TestTheGuideForDjango(t *testing.T) {
 		})
 	}
 	users.Wait()
-	const warning = "released before Django commits"
+	const refusal = "released before Django commits"
 	var value int
-	if err := db.QueryRow("SELECT value FROM shop_counter").Scan(&value); value != 200 || strings.Contains(server.out.String(), warning) {
-		t.Errorf("got %d and %v, want 200 and no warning", value, err)
+	if err := db.QueryRow("SELECT value FROM shop_counter").Scan(&value); value != 200 || strings.Contains(server.out.String(), refusal) {
+		t.Errorf("got %d and %v, want 200 and no refusal", value, err)
 	}
-	get(t, "http://"+address+"/wrong")
-	server.await(warning)
+	resp, err := http.Get("http://" + address + "/wrong")
+	must(t, err)
+	resp.Body.Close()
+	if resp.StatusCode != http.StatusInternalServerError {
+		t.Errorf("got %s from a view that locks inside its transaction, want 500", resp.Status)
+	}
+	server.await(refusal)
 }
 
 func TestUnderUWSGI(t *testing.T) {

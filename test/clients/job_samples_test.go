@@ -134,19 +134,20 @@ func TestTheSamplesRunOnTheProductionRedis(t *testing.T) {
 	}
 }
 
-func TestOnlyALockAboveACeleryTaskWarns(t *testing.T) {
+func TestALockAboveACeleryTaskIsRefused(t *testing.T) {
 	t.Parallel()
 	requireModule(t, "celery")
 	const program = `import celery, functools, pawlock
 app, lock = celery.Celery(broker="memory://"), pawlock.MemoryClient().mutex("k")
 def logged(f): return functools.wraps(f)(lambda: f())
 def job(): return lock.locked()
-print(%s())`
-	const warning = "Celery's workers run this task without lock 'k': put the lock below @app.task. This is logged only once\n"
+try: print(%s())
+except TypeError as error: print(error)`
+	const refusal = "Celery's workers would run this task without lock 'k': put the lock below @app.task\n"
 	for task, want := range map[string]string{
 		"app.task(lock(job))":                   "True\n",
-		"lock(app.task(job))":                   warning + "True\n",
-		"lock(logged(celery.shared_task(job)))": warning + "True\n",
+		"lock(app.task(job))":                   refusal,
+		"lock(logged(celery.shared_task(job)))": refusal,
 	} {
 		if got := output(t, python(t, debian, "-c", fmt.Sprintf(program, task))); got != want {
 			t.Errorf("%s: got %q, want %q", task, got, want)

@@ -1,16 +1,17 @@
 import { UnavailableError } from "./errors.js";
+import type { RenewedLease } from "./lease.js";
 import type { Server } from "./server.js";
 import type { Lease, Lock } from "./types.js";
 
 /** Campaigns for lock, and calls work each time it wins. Returns once work finishes without losing the lock. */
 export async function lead<T>(server: Server, lock: Lock, work: (lease: Lease) => T | PromiseLike<T>, signal?: AbortSignal): Promise<T> {
   for (;;) {
-    let won: Lease | undefined;
+    let won: RenewedLease | undefined;
     try {
-      return await lock.run((lease) => work((won = lease)), { signal });
+      return await lock.run((lease) => work((won = lease as RenewedLease)), { signal });
     } catch (error) {
       // Retry only after a loss or an outage of the election's own lock. Rethrow errors of a lock that the work acquires.
-      if (signal?.aborted || !(won ? won.signal.aborted : error instanceof UnavailableError)) throw error;
+      if (signal?.aborted || !(won ? won.lossError() : error instanceof UnavailableError)) throw error;
       if (server.closing) continue; // The next campaign rejects instead of retrying.
       process.emitWarning(`${(error as Error).message}. The candidate will retry`, "PawlWarning");
     }

@@ -2,10 +2,11 @@ import { inspect, types } from "node:util";
 
 import { stopwatch } from "./clock.js";
 import { LockHeldError } from "./errors.js";
-import { warnOfUnknownMethods } from "./mistakes.js";
 import type { Observer } from "./types.js";
 
 const EVENTS = ["acquiring", "acquired", "notAcquired", "renewed", "renewFailed", "lost", "released"] as const;
+
+let warnedOfMethods = false;
 
 interface Observable {
   observe(reporter: Reporter, waitedMs: number): void;
@@ -53,7 +54,14 @@ export class Reporter {
   /** Runs at the first event, because an observer may get its methods after the client was created. */
   #checkMethods(): void {
     this.#checked = true;
-    warnOfUnknownMethods(this.#observer, EVENTS);
+    if (warnedOfMethods) return;
+    if (EVENTS.some((name) => Reflect.get(this.#observer, name) !== undefined)) return; // Extra helper methods are fine.
+    const [method] = methodsOf(this.#observer);
+    if (method === undefined) return;
+
+    warnedOfMethods = true;
+    const why = `the observer gets no events, because pawl calls none of its methods, such as ${method}`;
+    process.emitWarning(`${why}: name them ${EVENTS.join(", ")}. This is logged only once`, "PawlWarning");
   }
 
   #warn(event: string, error: unknown): void {
@@ -61,6 +69,15 @@ export class Reporter {
     this.#warned.add(event);
     process.emitWarning(`observer.${event} failed. This is logged only once: ${inspect(error)}`, "PawlWarning");
   }
+}
+
+/** Returns the names of object's own and inherited methods, except those of Object. It calls no getter. */
+function methodsOf(object: object): string[] {
+  const own = Object.entries(Object.getOwnPropertyDescriptors(object))
+    .filter(([name, { value }]) => name !== "constructor" && typeof value === "function")
+    .map(([name]) => name);
+  const parent = Reflect.getPrototypeOf(object);
+  return parent && Reflect.getPrototypeOf(parent) ? [...own, ...methodsOf(parent)] : own;
 }
 
 function resultOf(error: unknown, waitMs: number, signals: AbortSignal[]): string {

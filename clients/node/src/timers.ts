@@ -63,6 +63,11 @@ export function timeoutsAreFake(): boolean {
   return process.versions.bun ? now() === now() : isFake(setTimeout, "setTimeout");
 }
 
+/** Reports whether the application's timeouts are fakes, such as those of Jest and Vitest, which have a clock property. */
+export function testFakesTimers(): boolean {
+  return timeoutsAreFake() || "clock" in globalThis.setTimeout;
+}
+
 /** Reports whether timer, a result of `original`, would now call a fake. */
 function isFake<Name extends keyof Timers>(timer: Timers[Name], name: Name): boolean {
   return timer.name !== name && timers[name].name !== name;

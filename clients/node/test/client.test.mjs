@@ -141,7 +141,7 @@ test("a release that arrives after the TTL is no loss", async (t) => {
   assert.throws(lease.check, /was released/);
   await lease.release();
   assert.equal(s.release.length, 1);
-  assert.equal(lease.signal.aborted, false);
+  assert.match(lease.signal.reason.message, /was released/);
 });
 
 test("a token keeps all 63 bits", async (t) => {

@@ -173,7 +173,7 @@ class Player {
       occupy: () => client.occupy(key).then(keep),
       release: () => choose([...this.leases.values()].sort((a, b) => a.step - b.step).filter((one) => isValid(one.lease)))?.lease.release(),
       releaseAgain: () => lease?.release(),
-      allowRetry: () => lease?.allowRetry(),
+      allowRetry: async () => lease?.allowRetry(),
       renew: () => lease?.renew(),
       detach: () => lease?.detach().then((handle) => void this.handles.push(handle)),
       resume: () => this.handles.length > 0 && client.resume(choose(this.handles.slice(-2))).then(keep),

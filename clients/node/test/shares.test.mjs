@@ -1,12 +1,11 @@
-// The order of shares in a MemoryClient, and the warning of a nested read lock.
+// The order of shares in a MemoryClient, and nested read locks.
 import assert from "node:assert/strict";
-import process from "node:process";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
-import { MemoryClient, UnavailableError } from "pawlock";
+import { DeadlockError, MemoryClient, UnavailableError } from "pawlock";
 
-import { Line, MemoryStore, packageTimers } from "./internals.mjs";
+import { Line, MemoryStore } from "./internals.mjs";
 
 test("a share passes only waiters that it does not delay", () => {
   for (const [holders, ahead, capacity, want] of [
@@ -23,61 +22,48 @@ test("a share passes only waiters that it does not delay", () => {
 });
 
 const nothing = () => {};
-
-async function settle() {
-  for (let i = 0; i < 20; i++) await nextTurn();
-}
-
-/** Calls inner in a run of a read lock, behind a writer that gives up after so many pauses. It returns the warnings. */
-async function warningsOf(t, pauses, inner) {
-  const [client, timers, giveUp] = [new MemoryClient(), new Set(), new globalThis.AbortController()];
-  t.after(() => client.close());
-  const { mock } = t.mock.method(process, "emitWarning", nothing);
-  t.mock.method(packageTimers, "responseTimeout", (expire) => {
-    timers.add(expire);
-    return () => timers.delete(expire);
-  });
-  const passTime = async () => {
-    await settle();
-    for (let i = 0; i < pauses; i++, await settle()) {
-      for (const expire of [...timers]) if (timers.delete(expire)) expire();
-    }
-    giveUp.abort();
-  };
-  await client.readLock("k").run(async (lease) => {
-    client.writeLock("k", { signal: giveUp.signal }).acquire().catch(nothing);
-    await settle();
-    await Promise.all([inner(client, lease), passTime()]);
-  });
-  assert.equal(timers.size, 0);
-  return mock.calls.map((call) => call.arguments[0]);
-}
-
 const read = (client) => client.readLock("k").run(nothing);
 
-for (const [name, pauses, failures, want, inner] of [
-  ["a long wait", 5, 0, 1, read],
-  ["a multi", 5, 0, 1, (client) => client.multi([client.mutex("a"), client.readLock("k")]).run(nothing)],
-  ["a crowd", 5, 0, 1, (client) => Promise.all([read(client), read(client), read(client)])],
-  ["a crowd whose first wait ends after its warning", 6, 0, 2, (client) => {
-    const stop = new globalThis.AbortController();
-    process.emitWarning.mock.mockImplementation(() => stop.abort());
-    const first = async () => await client.readLock("k", { signal: stop.signal }).run(nothing).catch(nothing);
-    return Promise.all([first(), read(client), read(client)]);
-  }],
-  ["a short wait", 1, 0, 0, read],
-  ["an outage", 4, 3, 0, read],
-  ["a long wait after an outage", 5, 3, 1, read],
-  ["a semaphore", 5, 0, 0, (client) => client.semaphore("k", 2).run(nothing)],
-  ["a call that the run does not await", 5, 0, 0, (client) => void read(client).catch(nothing)],
-  ["an enclosing lease that was released", 5, 0, 0, (client, lease) => Promise.all([
-    client.readLock("k", { waitMs: 300 }).acquire().catch(nothing), settle().then(() => lease.release()),
-  ])],
+/** Calls inner under a read lock, while a writer waits. */
+async function behindAWriter(inner) {
+  const client = new MemoryClient();
+  let writer;
+  await client.readLock("k").run(async (lease) => {
+    writer = client.writeLock("k").acquire();
+    for (let i = 0; i < 20; i++) await nextTurn();
+    await inner(client, lease);
+  });
+  await (await writer).release();
+}
+
+for (const [name, inner] of [
+  ["a read lock", read],
+  ["a multi", (client) => client.multi([client.mutex("a"), client.readLock("k")]).run(nothing)],
 ]) {
-  test(`nested read lock: ${name} gets ${want} warnings`, { timeout: 120_000 }, async (t) => {
-    if (failures) t.mock.method(MemoryStore.prototype, "lock", () => Promise.reject(new UnavailableError("down")), { times: failures });
-    const warnings = await warningsOf(t, pauses, inner);
-    assert.equal(warnings.length, want);
-    for (const warning of warnings) assert.match(warning, /read lock "k" is nested.*Use the enclosing run's lease/);
+  test(`${name} that is nested behind a writer rejects with DeadlockError`, { timeout: 120_000 }, async () => {
+    await behindAWriter(async (client, lease) => {
+      const error = await (async () => await inner(client))().catch((reason) => reason);
+      assert.ok(error instanceof DeadlockError, String(error));
+      assert.match(error.message, /"k": a writer waits/);
+      assert.equal(error.holder.token, lease.token);
+    });
   });
 }
+
+test("a read lock that the run does not await waits for the writer", async () => {
+  let reader;
+  await behindAWriter(async (client) => {
+    reader = read(client);
+    for (let i = 0; i < 20; i++) await nextTurn();
+  });
+  await reader;
+});
+
+test("a nested read lock has its own lease, and outlasts an outage like a waiter", async (t) => {
+  const lock = new MemoryClient({ retryMs: 0 }).readLock("k");
+  const inner = await lock.run(async () => {
+    t.mock.method(MemoryStore.prototype, "acquire", () => Promise.reject(new UnavailableError("down")), { times: 2 });
+    return await lock.acquire();
+  });
+  assert.doesNotThrow(inner.check);
+});

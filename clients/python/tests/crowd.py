@@ -44,7 +44,7 @@ async def one_key_timed(tasks):
 async def beside_hot_keys(tasks):
     """Timed waiters for a few held keys want more long waits than there are. Another key is served."""
     hot = [mutex(f"hot/{i}", wait=3600) for i in range(6)]
-    leases = [lock.acquire() for lock in hot]
+    leases = [await lock.acquire_async() for lock in hot]
     waiters = asyncio.gather(*(use(hot[i % len(hot)]) for i in tasks))
     await one_key_timed(range(20))
     await asyncio.gather(waiters, *(lease.release_async() for lease in leases))
@@ -62,7 +62,7 @@ async def own_clients(tasks):
 async def beside_busy_keys(tasks):
     """More keys are busy than may wait in the server. The tasks hold one lock while they ask for another."""
     busy = [mutex(f"busy/{i}") for i in range(100)]
-    leases = [lock.acquire() for lock in busy]
+    leases = [await lock.acquire_async() for lock in busy]
     waiters = asyncio.gather(*(use(client.multi(mutex(f"ahead/{i}"), lock)) for i, lock in enumerate(busy)))
     reader = client.read_lock(f"{prefix}/read", ttl=3600)
 

@@ -90,3 +90,8 @@ def eventually(done):
     while not done():
         assert time.monotonic() < end, "waited in vain"
         time.sleep(0.01)
+
+
+def blocking(call):
+    """Call it from a plain function. A coroutine must not wait for a lock itself."""
+    return call()

@@ -3,9 +3,10 @@
 import asyncio
 import threading
 import unittest
+from contextlib import ExitStack
 from unittest import mock
 
-from stage import HUNG, eventually
+from stage import HUNG, blocking, eventually
 
 from pawlock import DeadlockError, LockHeldError, MemoryClient, Observer, _task_leases
 
@@ -16,7 +17,8 @@ async def in_async_block(lock, work):
 
 
 async def in_plain_block(lock, work):
-    with lock:
+    with ExitStack() as stack:
+        stack.enter_context(lock)
         await work()
 
 
@@ -29,7 +31,7 @@ async def after_acquire_async(lock, work):
 
 
 async def after_acquire(lock, work):
-    lease = lock.acquire()
+    lease = blocking(lock.acquire)
     try:
         await work()
     finally:
@@ -103,16 +105,16 @@ class BlockedLoop(unittest.IsolatedAsyncioTestCase):
             ).start()
             self.assert_deadlock(lock)
             await asyncio.wait_for(asyncio.gather(*tasks), HUNG)
-            self.lock.acquire().release()
+            blocking(self.lock.acquire).release()
 
     async def test_readers_and_a_semaphore_with_room_get_the_lock(self):
         reader = self.client.read_lock("k", wait=HUNG)
         stop = await self.hold(reader)
-        reader.acquire().release()
+        blocking(reader.acquire).release()
         await stop()
         pair = self.client.semaphore("k", 2, wait=HUNG)
         await self.hold(pair)
-        pair.acquire().release()
+        blocking(pair.acquire).release()
         await self.hold(pair)
         self.assert_deadlock(pair)
 
@@ -142,7 +144,7 @@ class BlockedLoop(unittest.IsolatedAsyncioTestCase):
 
             task = asyncio.create_task(in_async_block(self.lock, work))
             await inside.wait()
-            self.lock.acquire().release()
+            blocking(self.lock.acquire).release()
             await task
 
     async def test_a_release_that_has_yet_to_start_in_its_thread_is_waited_for(self):
@@ -159,7 +161,7 @@ class BlockedLoop(unittest.IsolatedAsyncioTestCase):
 
     async def test_a_lease_that_was_passed_on_is_waited_for(self):
         with self.subTest("by the caller"):
-            lease = self.lock.acquire()
+            lease = blocking(self.lock.acquire)
             self.assert_waits()
             lease.release()
         with self.subTest("by a task that has finished"):
@@ -201,9 +203,9 @@ class BlockedLoop(unittest.IsolatedAsyncioTestCase):
     async def test_a_lost_lock_is_free(self):
         stop = await self.hold(self.lock, self.ignoring_the_loss)
         self.client.lose("k")
-        self.lock.acquire().release()
+        blocking(self.lock.acquire).release()
         await stop()
 
     async def ignoring_the_loss(self, lock, work):
-        lock.acquire()
+        blocking(lock.acquire)
         await work()

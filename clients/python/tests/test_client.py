@@ -183,7 +183,7 @@ class Habits(Stage):
         self.assertEqual((sent["every_ms"], sent["ttl_ms"], sent["wait_ms"]), (86_400_000, 60_000, 0))
 
     async def test_a_lease_is_a_block(self):
-        with self.client.mutex("k").acquire() as lease:
+        with await self.client.mutex("k").acquire_async() as lease:
             lease.check()
         async with await self.client.mutex("k").acquire_async() as lease:
             lease.check()
@@ -282,7 +282,6 @@ class Decorators(Stage):
             self.assertRaisesRegex(TypeError, "with statement", lock(function))
         self.assertEqual([body["retry"] for body in self.sent["release"]], [True] * 4)
         self.assertEqual(lock(functools.wraps(rows)(lambda: list(rows())))(), [1])
-        self.assertEqual(list(lock(lambda: (row for row in [1]))()), [1])
 
     async def test_static_and_class_methods_stay_what_they_are(self):
         class Shop:

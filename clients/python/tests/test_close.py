@@ -3,6 +3,8 @@
 import asyncio
 import base64
 import threading
+import time
+from concurrent import futures
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
@@ -108,8 +110,8 @@ class Close(Stage):
     def test_an_exit_that_interrupts_a_release_leaves_no_lock(self):
         self.script("release", (0, *STOPPING))
         lease = self.client.mutex("k").acquire()
-        with mock.patch("pawlock._lease.time") as time:
-            time.sleep.side_effect = SystemExit(143)
+        with mock.patch("pawlock._lease.time") as fake_time:
+            fake_time.sleep.side_effect = SystemExit(143)
             self.assertRaises(SystemExit, lease.release)
         self.assertEqual(len(self.sent["release"]), 2)
         self.assertEqual(self.warnings, [])
@@ -144,7 +146,7 @@ class Close(Stage):
         self.pause_other_threads_before("withdraw")
         locks, seen = [self.client.mutex(key) for key in "abcdefgh"], []
         for lock in locks:
-            lock.acquire()
+            await lock.acquire_async()
         self.answers["acquire"] = lambda _: self.go.wait(HUNG) and (423, {})
         self.answers["release"] = lambda _: seen.append(len(self.sent["withdraw"])) or (200, {})
         self.script("withdraw", *[(seconds_each, 200, {})] * 8)
@@ -193,6 +195,122 @@ class Close(Stage):
         self.client._keeper.waits.clear()
         waiter._close.assert_called_once()
         self.assertEqual(len(self.sent["release"]), 3)
+
+
+class RunningBlocks(Stage):
+    """A block releases its own lock, and the connection stays until then."""
+
+    def setUp(self):
+        super().setUp()
+        self.lock = self.client.mutex("k")
+        self.pool = ThreadPoolExecutor()
+        self.addCleanup(self.pool.shutdown)
+        self.go = threading.Event()
+        self.addCleanup(self.go.set)
+
+    def start_block(self, manager, work):
+        inside = threading.Event()
+
+        def hold():
+            with manager() as lease:
+                inside.set()
+                work(lease)
+
+        block = self.pool.submit(hold)
+        inside.wait(HUNG)
+        return block
+
+    def assert_state(self, releases, connected):
+        self.assertEqual((len(self.sent["release"]), bool(self.client._server._place)), (releases, connected))
+
+    def test_close_tells_the_blocks_to_stop_and_waits_for_their_releases(self):
+        def work(lease):
+            lease.lost.wait(HUNG)
+            time.sleep(0.1)
+
+        managers = lambda: self.lock, self.lock.acquire, lambda: self.client.multi(self.lock)
+        blocks = [self.start_block(manager, work) for manager in managers]
+        self.client.close()
+        self.assert_state(releases=3, connected=False)
+        for block in blocks:
+            self.assertRaisesRegex(LockLostError, "closed", block.result)
+
+    def test_a_block_keeps_its_lock_after_close_has_given_up(self):
+        block = self.start_block(lambda: self.lock, lambda _: self.go.wait(HUNG))
+        closing = self.pool.submit(self.client.close)
+        eventually(lambda: self.client._keeper._disconnect)
+        self.now = 4.9
+        self.assertRaises(futures.TimeoutError, closing.result, 0.1)
+        self.now = 5
+        closing.result()
+        self.assert_state(releases=0, connected=True)
+
+        self.go.set()
+        self.assertRaises(LockLostError, block.result)
+        self.assert_state(releases=1, connected=False)
+
+    def test_close_does_not_wait_for_its_own_thread(self):
+        self.client.mutex("bare").acquire()
+        with self.assertRaisesRegex(LockLostError, "closed"), self.client.once("job", 3600) as lease:
+            self.client.close()
+            self.assert_state(releases=1, connected=True)
+            lease.allow_retry()
+        self.assert_state(releases=2, connected=False)
+        self.assertTrue(self.sent["release"][1]["retry"])
+
+    def test_two_blocks_that_close_do_not_wait_for_each_other(self):
+        def work(_):
+            self.go.wait(HUNG)
+            self.client.close()
+
+        blocks = [self.start_block(lambda: self.lock, work) for _ in range(2)]
+        self.go.set()
+        for block in blocks:
+            self.assertRaises(LockLostError, block.result, HUNG)
+        self.assert_state(releases=2, connected=False)
+
+    def test_a_lease_that_is_closed_before_its_block_runs_no_work(self):
+        lease = self.lock.acquire()
+        self.client.close()
+        self.patch("pawlock.Lock.acquire", lambda _: lease)
+        with self.assertRaisesRegex(LockLostError, "closed"), self.lock:
+            self.fail("the block has run")
+
+    async def start_task(self):
+        inside = asyncio.Event()
+
+        async def hold():
+            async with self.lock:
+                inside.set()
+                await asyncio.sleep(HUNG)
+
+        task = asyncio.create_task(hold())
+        await inside.wait()
+        return task
+
+    async def test_aclose_waits_for_other_tasks(self):
+        task = await self.start_task()
+        await self.client.aclose()
+        self.assert_state(releases=1, connected=False)
+        with self.assertRaises(LockLostError):
+            await task
+
+    async def test_close_does_not_wait_for_the_event_loop_that_it_blocks(self):
+        task = await self.start_task()
+        self.client.close()
+        self.assert_state(releases=0, connected=True)
+        with self.assertRaises(LockLostError):
+            await task
+        self.assert_state(releases=1, connected=False)
+
+    def test_aclose_does_not_wait_for_a_block_around_it(self):
+        async def close_in_a_block():
+            with self.assertRaises(LockLostError), self.client.mutex("inner", wait=0):
+                await self.client.aclose()
+
+        with self.assertRaises(LockLostError), self.lock:
+            asyncio.run(close_in_a_block())
+        self.assert_state(releases=2, connected=False)
 
 
 class OnceJobs(Stage):

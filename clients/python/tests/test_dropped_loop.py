@@ -4,7 +4,7 @@ import asyncio
 import gc
 import unittest
 
-from stage import eventually
+from stage import blocking, eventually
 
 from pawlock import MemoryClient
 
@@ -33,10 +33,10 @@ class DroppedLoop(unittest.TestCase):
         self.addCleanup(client.close)
         lock = client.mutex("k", ttl=3600)
 
-        async def blocking():
-            return lock.acquire()
+        async def block_the_loop():
+            return blocking(lock.acquire)
 
-        for acquire in blocking, lock.acquire_async, client.multi(lock).acquire_async:
+        for acquire in block_the_loop, lock.acquire_async, client.multi(lock).acquire_async:
             with self.assertWarns(ResourceWarning):
                 drop_a_loop(acquire)
                 eventually(lambda: gc.collect() >= 0 and not lock.locked())

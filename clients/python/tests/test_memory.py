@@ -37,7 +37,7 @@ class Memory(unittest.IsolatedAsyncioTestCase):
     async def test_holders_lists_who_holds_a_semaphore_but_not_who_waits(self):
         pair = self.client.semaphore("k", 2, ttl=3600)
         self.assertEqual(pair.holders(), [])
-        leases = [pair.acquire(), pair.acquire()]
+        leases = [await pair.acquire_async(), await pair.acquire_async()]
         waiter = asyncio.create_task(pair.acquire_async())
         while not self.client._server.send("lock", "k", None, HUNG)["waiting"]:
             await asyncio.sleep(0.01)

@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import threading
+from contextlib import ExitStack
 from unittest.mock import ANY
 
 from stage import GRANT, HUNG, Stage, eventually
@@ -51,7 +52,8 @@ class Events(Stage):
             client.once("k", 60),
             client.multi(self.lock),
         ]:
-            with lock as lease:
+            with ExitStack() as stack:
+                lease = stack.enter_context(lock)
                 self.expect(*ACQUIRED)
             lease.release()
             self.expect(RELEASED)
@@ -59,7 +61,7 @@ class Events(Stage):
                 self.expect(*ACQUIRED)
             self.expect(RELEASED)
         self.lock(lambda: None)()
-        client.election("k").run(id)
+        await asyncio.to_thread(client.election("k").run, id)
         await client.election("k").run_async(lambda _: asyncio.sleep(0))
         self.expect(*[*ACQUIRED, RELEASED] * 3)
 

@@ -20,7 +20,6 @@ from pawlock import (
     LockLostError,
     PawlError,
     UnavailableError,
-    _mistakes,
     current_lease,
     fence_table,
 )
@@ -34,6 +33,7 @@ ERROR = "the exception of the work"
 LOSS = "LockLostError"
 LOSS_FROM_ERROR = "LockLostError, whose context is the exception of the work"
 CLOSED = "PawlError, because the client is closed"
+EXIT_79 = "SystemExit(79)"
 NEXT_TERM = "the result of the next term"
 
 # What the store has afterwards.
@@ -43,7 +43,7 @@ LOCKED = "the key stays locked"
 
 # The warnings about the key. A loss that a renewal finds has one too, which another thread logs.
 FAILED_RELEASE = "will expire after its TTL"
-HIDDEN_LOSS = "sys.exit reports success"
+HIDDEN_LOSS = "so the exit code is 79"
 
 
 class Want(NamedTuple):
@@ -76,8 +76,8 @@ OUTCOMES = {
     "sys.exit(0)": Want(["exit_0"], ERROR, RELEASED),
     "a loss and Ctrl-C": Want(["force_release", "interrupt"], ERROR, FREE),
     "a loss and sys.exit(1)": Want(["force_release", "exit_1"], ERROR, FREE),
-    "a loss and sys.exit(0)": Want(["force_release", "exit_0"], ERROR, FREE, HIDDEN_LOSS),
-    "a loss and sys.exit()": Want(["force_release", "renew", "exit"], ERROR, FREE, HIDDEN_LOSS),
+    "a loss and sys.exit(0)": Want(["force_release", "exit_0"], EXIT_79, FREE, HIDDEN_LOSS),
+    "a loss and sys.exit()": Want(["force_release", "renew", "exit"], EXIT_79, FREE, HIDDEN_LOSS),
     "a close and sys.exit(0)": Want(["close", "exit_0"], ERROR, RELEASED),
 }
 
@@ -201,7 +201,9 @@ class EntryPoints:
         return self._enter(self._client.resume(self._once.acquire().detach()))
 
     async def resume_async(self):
-        return await self._enter_async(await self._client.resume_async(self._mutex.acquire().detach()))
+        return await self._enter_async(
+            await self._client.resume_async((await self._mutex.acquire_async()).detach())
+        )
 
     def once(self):
         return self._enter(self._once)
@@ -288,7 +290,6 @@ class Outcomes(unittest.TestCase):
     def check(self, key, entry_point, want):
         with (
             Client("mem://") as client,
-            mock.patch.object(_mistakes, "_warned", set()),
             mock.patch("logging.Logger.warning") as log,
             mock.patch("pawlock._lease.Lease._log_loss"),
         ):

@@ -6,7 +6,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
-from stage import GRANT, HUNG, Stage, eventually
+from stage import GRANT, HUNG, Stage, blocking, eventually
 
 from pawlock import Client, LockHeldError, PawlError, UnavailableError, _turns
 from pawlock._turns import Turn
@@ -81,7 +81,7 @@ class OneKey(Crowd):
     async def test_the_queue_moves_while_a_caller_behind_it_blocks_the_loop(self):
         tasks = await self.start([self.client.read_lock("k", wait=2 * HUNG)] * 5)
         self.go.set()
-        self.client.read_lock("k", wait=HUNG).acquire()
+        blocking(self.client.read_lock("k", wait=HUNG).acquire)
         eventually(lambda: len(self.sent["acquire"]) == 6)
         await self.finish(tasks)
 

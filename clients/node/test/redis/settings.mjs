@@ -51,16 +51,17 @@ test("it locks in the database of the client's settings", async (t) => {
   assert.deepEqual(await Promise.all([exists(3, "lock:three"), exists(0, "lock:three"), exists(0, "lock:zero")]), [true, false, true]);
 });
 
-test("a database in the query that the library ignores gets one warning", async (t) => {
-  const warn = t.mock.method(process, "emitWarning", ignore).mock;
+test("a database in the query that the library ignores is refused", async (t) => {
   for (const [suffix, used, ignored] of [
     ["?db=0", 0], ["?database=", 0], ["/3?db=3", 3], ["/3?database=3", 3], isIORedis ? ["?db=3", 3] : ["?db=3", 0, 3],
     ["?database=3", 0, 3], ["/2?database=0", 2, 0], ["?dbindex=4", 0, 4], ["?virtual_host=5", 0, 5],
   ]) {
-    warn.resetCalls();
-    const [client] = [1, 2].map(() => clientOf(t, target(url + suffix)));
-    const named = warn.calls.map((call) => call.arguments[0].match(/database \d/g));
-    assert.deepEqual(named, ignored === undefined ? [] : [[`database ${used}`, `database ${ignored}`]], suffix);
+    if (ignored !== undefined) {
+      const message = new RegExp(`database ${used}, .* database ${ignored}`);
+      assert.throws(() => clientOf(t, target(url + suffix)), { name: "TypeError", message }, suffix);
+      continue;
+    }
+    const client = clientOf(t, target(url + suffix));
     await client.mutex(suffix, LONG).acquire();
     assert.ok(await exists(used, `lock:${suffix}`), suffix);
   }

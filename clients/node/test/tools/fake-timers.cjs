@@ -42,6 +42,8 @@ module.exports = async function lockUnderFakeTimers(fake, advance) {
   await assert.rejects(lock.acquire({ waitMs: 50 }), LockHeldError);
   await rival.release();
   const { signal } = await first;
-  while (!signal.reason) await realSleep(10); // Unlike aborted, reason does not read the clock.
+  let notified = false; // Unlike the properties of the signal, a listener needs the timer.
+  signal.addEventListener("abort", () => (notified = true));
+  while (!notified) await realSleep(10);
   await client.close();
 };

@@ -26,13 +26,13 @@ const stop = new AbortController();
 const finish = once(process.stdin, "data", { signal: stop.signal });
 finish.catch(() => {}); // No work awaits it while the service waits for its locks.
 
-async function work(name) {
+async function work(name, { signal }) {
   console.log(`working ${name}`);
-  await finish;
+  await Promise.race([finish, once(signal, "abort")]);
   console.log(`finished ${name}`);
 }
 
-const ended = Promise.allSettled(Object.entries(locks).map(([name, lock]) => lock.run(() => work(name), { signal: stop.signal })));
+const ended = Promise.allSettled(Object.entries(locks).map(([name, lock]) => lock.run((lease) => work(name, lease), { signal: stop.signal })));
 
 process.once("SIGTERM", async () => {
   console.log("stopping");

@@ -32,16 +32,16 @@ def serve_with_threads() -> None:
     finish = threading.Event()
     working: set[threading.Thread] = set()
 
-    def work(name: str, _lease: object = None) -> None:
+    def work(name: str, lease: pawlock.Lease | pawlock.MultiLease) -> None:
         working.add(threading.current_thread())
         say(f"working {name}")
         while not finish.wait(0.05):  # A signal that another thread receives would not end a longer wait.
-            pass
+            lease.check()
         say(f"finished {name}")
 
     def hold(name: str) -> None:
-        with suppress(pawlock.PawlError), locks[name]:
-            work(name)
+        with suppress(pawlock.PawlError), locks[name] as lease:
+            work(name, lease)
 
     def lead() -> None:
         with suppress(pawlock.PawlError):

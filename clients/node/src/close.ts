@@ -1,0 +1,43 @@
+// Closing a client tells its runs to stop. Each releases its own lock when its work returns.
+import { awaitingLeases } from "./nesting.js";
+import type { Run, Server } from "./server.js";
+import { clearTimeout, setTimeout, testFakesTimers } from "./timers.js";
+
+const WAIT_FOR_RUNS = 5000;
+
+/** For each run, a promise that resolves if its work turns out to await close. */
+const closers = new WeakMap<Run, { found: Promise<void>; resolve: () => void }>();
+
+/** Closes server, and resolves once it has disconnected, or needs its connection only for runs that are still working. */
+export async function close(server: Server): Promise<void> {
+  const disconnected = server.close();
+  disconnected.catch(() => undefined); // Nobody awaits it if a run outlasts this call.
+
+  const runs = server.runs.values();
+  // Under fake timers, work may wait for a timer that the test fires only after the close.
+  if (runs.length > 0 && !testFakesTimers()) await waitFor(runs);
+
+  await server.closing;
+  if (server.runs.values().length === 0) await disconnected;
+}
+
+async function waitFor(runs: Run[]): Promise<void> {
+  const own = await awaitingLeases(() => runs);
+  for (const run of own) closerOf(run).resolve();
+
+  // A caller inside a run skips every run that awaits close, or two of them would wait for each other.
+  const ends = runs.map((run) => (own.length > 0 ? Promise.race([run.ended(), closerOf(run).found]) : run.ended()));
+  let timer: NodeJS.Timeout | undefined;
+  await Promise.race([Promise.all(ends), new Promise((resolve) => (timer = setTimeout(resolve, WAIT_FOR_RUNS)))]);
+  clearTimeout(timer);
+}
+
+function closerOf(run: Run): { found: Promise<void>; resolve: () => void } {
+  let closer = closers.get(run);
+  if (!closer) {
+    let resolve!: () => void;
+    closer = { found: new Promise((found) => (resolve = found)), resolve };
+    closers.set(run, closer);
+  }
+  return closer;
+}
