@@ -34,6 +34,8 @@ type entry struct {
 type ending struct {
 	lost   *driver.LostError // why the claim was lost, or nil if it was released
 	number uint64            // the number of the attempt that was granted
+
+	leftover *attempt // the lost attempt, if some nodes keep it until Release; otherwise nil
 }
 
 const minPruneAt = 1024

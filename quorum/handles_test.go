@@ -201,7 +201,29 @@ func TestAReleaseAfterADeniedRenewalFreesTheKey(t *testing.T) {
 	})
 }
 
-func TestAHolderThatDetectsAForcedReleaseFreesTheOtherNodes(t *testing.T) {
+func TestAnotherProcessReleasesAfterItsFirstRenewalWasDenied(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		p, q, rival := c.process(t, nil), c.process(t, nil), c.process(t, nil)
+		claim := takeOnTwo(c, p)
+		c.servers[1].breakRelease.Store(true)
+		_ = p.Release(t.Context(), claim) // it reaches one node
+		p.Close()
+		c.servers[1].breakRelease.Store(false)
+		c.servers[2].set(alive)
+		if _, err := q.Renew(t.Context(), claim); !errors.Is(err, driver.ErrLost) {
+			t.Errorf("Renew: got %v, want ErrLost", err)
+		}
+		c.servers[2].set(away)
+		if err := q.Release(t.Context(), claim); !errors.Is(err, driver.ErrLost) {
+			t.Errorf("Release: got %v, want ErrLost", err)
+		}
+		time.Sleep(100 * ms)
+		rival.take(rival.mutex("k"))
+	})
+}
+
+func TestAHolderFreesTheNodesThatAForcedReleaseHasMissedOnlyByItsRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		p, rival := c.process(t, nil), c.process(t, nil)
@@ -212,6 +234,13 @@ func TestAHolderThatDetectsAForcedReleaseFreesTheOtherNodes(t *testing.T) {
 		}
 		if _, err := p.Renew(t.Context(), claim); !errors.Is(err, driver.ErrLost) {
 			t.Errorf("Renew: got %v, want ErrLost", err)
+		}
+		time.Sleep(100 * ms)
+		if _, err := rival.Acquire(t.Context(), rival.mutex("k")); err == nil {
+			t.Fatal("got the lock before its holder has stopped")
+		}
+		if err := p.Release(t.Context(), claim); !errors.Is(err, driver.ErrLost) {
+			t.Errorf("Release: got %v, want ErrLost", err)
 		}
 		time.Sleep(100 * ms)
 		rival.take(rival.mutex("k"))

@@ -198,6 +198,11 @@ func TestANodeWhoseClockIsSetHasNoVote(t *testing.T) {
 			t.Fatalf("Renew after the clocks of two of three nodes were set: got %v, want ErrLost", err)
 		}
 		time.Sleep(time.Second)
+		c.holds(t, "k", 0, 1, 2) // the holder may still be working
+		if err := p.Release(t.Context(), claim); !errors.Is(err, driver.ErrLost) {
+			t.Errorf("Release: got %v, want ErrLost", err)
+		}
+		time.Sleep(time.Second)
 		c.holds(t, "k")
 		if _, err := p.try(p.mutex("k")); err == nil || errors.Is(err, driver.ErrHeld) {
 			t.Errorf("Acquire meanwhile: got %v, want an outage", err)
@@ -224,6 +229,9 @@ func TestAStalledLocalClockIsNotBlamedOnTheNodes(t *testing.T) {
 		}
 		if _, err := p.Renew(context.Background(), claim); !errors.Is(err, driver.ErrLost) {
 			t.Errorf("Renew: got %v, want ErrLost", err)
+		}
+		if err := p.Release(t.Context(), claim); !errors.Is(err, driver.ErrLost) {
+			t.Errorf("Release: got %v, want ErrLost", err)
 		}
 		time.Sleep(time.Second)
 		p.release(p.take(p.mutex("k")))

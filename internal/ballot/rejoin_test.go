@@ -83,7 +83,6 @@ func TestARejoinBringsBackTheOldValue(t *testing.T) {
 func TestALateVoteSendsNoRejoinOfAnEndedOrSharedHold(t *testing.T) {
 	for name, meanwhile := range map[string]func(*ballot.Attempt){
 		"released": func(a *ballot.Attempt) { a.Release(renewedAt) },
-		"forced":   func(a *ballot.Attempt) { a.Forced(renewedAt) },
 		"shared":   (*ballot.Attempt).Share,
 	} {
 		a := electedByTwo(held)

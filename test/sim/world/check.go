@@ -22,6 +22,7 @@ const (
 	P6 = "P6" // a lease that was lost is never valid again
 	P7 = "P7" // a request about one hold never touches another, and only a rejoin before its release brings it back
 	P8 = "P8" // a quorum renews no lease after it has granted a higher token
+	P9 = "P9" // a quorum frees no node of a grant until the holder releases it
 	L1 = "L1" // each client gets the key soon after the faults have ended
 )
 
@@ -45,7 +46,7 @@ type Report struct {
 	Trace      []string
 }
 
-// check looks at the whole run, and reports it. P6 to P8 were checked as it went.
+// check looks at the whole run, and reports it. P6 to P9 were checked as it went.
 func (w *World) check() *Report {
 	names := map[string]string{
 		history.DistinctTokens: P1, history.TokenOrder: P2, history.NoOverlap: P4, history.FencedWrites: P5,

@@ -63,6 +63,21 @@ var scenarios = []scenario{
 	}},
 	{"a node forgets, without a quarantine", 3, world.Faults{Unguarded: true}, []string{world.P4}, forgetful},
 	{"a node forgets, with a quarantine", 3, world.Faults{}, nil, forgetful},
+	{"a holder loses its majority", 3, world.Faults{}, nil, func(w *world.World, a, b *world.Client) {
+		a.Cut(2)
+		first := a.Acquire(world.TTL)
+		time.Sleep(10 * ms)
+		a.Cut()
+		w.Server(1).Restart(20*ms, true)
+		time.Sleep(world.TTL / 2)
+		if second := b.Acquire(20 * ms); second != nil { // a has been told, and is still stopping
+			second.Release()
+		}
+		first.Release()
+		if second := b.Acquire(100 * ms); second != nil {
+			second.Release()
+		}
+	}},
 	{"a node's clock is set", 3, world.Faults{}, nil, clockSet},
 	{"the clock of a single server is set", 1, world.Faults{}, []string{world.P4}, clockSet},
 	{"a failover loses the lock", 1, world.Faults{}, []string{world.P4}, func(w *world.World, a, b *world.Client) {

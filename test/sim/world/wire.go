@@ -86,6 +86,7 @@ func (x *wire) Rejoin(ctx context.Context, c driver.Claim) (driver.Grant, error)
 
 // Release implements driver.Backend.
 func (x *wire) Release(ctx context.Context, c driver.Claim) error {
+	x.client.world.checkFreed(c.ID, x.server.name)
 	c = x.disguise(c)
 	return x.exchange(ctx, release, c.ID, func(s store, now time.Time) answer { return answer{err: s.release(c, now)} }).err
 }

@@ -91,6 +91,8 @@ type World struct {
 
 	callers sync.Map // by claim ID, the call for which the claim was first requested
 
+	unreleased sync.Map // by claim ID, the nonce of a quorum's grant that its holder has not released
+
 	granted uint64       // the highest token that a quorum has granted; guarded by mu
 	rejoins atomic.Int64 // that have made a hold
 }
