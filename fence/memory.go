@@ -25,7 +25,7 @@ type Memory struct {
 type guarded struct {
 	users int           // the number of Do calls that are writing or waiting to write; guarded by Memory.mu
 	turn  chan struct{} // a semaphore of 1, held during a write
-	mark  Mark          // guarded by turn
+	mark  Mark          // written with both turn and Memory.mu held
 }
 
 // Do implements [Guard]. Writes to one resource run one at a time, in no particular order.
@@ -50,12 +50,26 @@ func (m *Memory) Do(ctx context.Context, resource string, token pawl.Token, writ
 	if err != nil {
 		return err
 	}
-	r.mark = mark
+	m.record(r, mark)
 	err = write(inner)
 	if errors.Is(err, ErrNotWritten) {
-		r.mark = before
+		m.record(r, before)
 	}
 	return err
+}
+
+func (m *Memory) record(r *guarded, mark Mark) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r.mark = mark
+}
+
+// BoundTo implements [Inspector].
+func (m *Memory) BoundTo(_ context.Context, resource, key string) (bool, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r, ok := m.resources[resource]
+	return ok && r.mark.Key == key, nil
 }
 
 // enter returns the state of the named resource, and creates it if necessary. The state stays in

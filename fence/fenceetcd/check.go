@@ -51,6 +51,28 @@ func (g *Guard) Check(ctx context.Context, resource string, token pawl.Token) (P
 	return g.read(ctx, resource, token)
 }
 
+// BoundTo implements [fence.Inspector].
+func (g *Guard) BoundTo(ctx context.Context, resource, key string) (bool, error) {
+	resp, err := g.kv.Get(ctx, g.key(resource))
+	if err != nil {
+		return false, fmt.Errorf("fenceetcd: read the stored tokens of %q: %w", resource, err)
+	}
+	mark, _, err := g.stored(resource, resp)
+	return mark.Key == key, err
+}
+
+// stored returns the mark in resp, the result of reading the key of resource, and its revision. The
+// revision is 0 if the key does not exist, which is how etcd compares a missing key.
+func (g *Guard) stored(resource string, resp *clientv3.GetResponse) (m fence.Mark, revision int64, err error) {
+	if len(resp.Kvs) == 0 {
+		return fence.Mark{}, 0, nil
+	}
+	if m, err = parse(string(resp.Kvs[0].Value)); err != nil {
+		return fence.Mark{}, 0, fmt.Errorf("fenceetcd: the key %q is corrupt or was not written by a guard: %w: restore it, or delete it when no client can hold the lock", g.key(resource), err)
+	}
+	return m, resp.Kvs[0].ModRevision, nil
+}
+
 func (g *Guard) key(resource string) string { return g.prefix + "%pawl/mark/" + resource }
 
 func (g *Guard) read(ctx context.Context, resource string, token pawl.Token) (Part, error) {
@@ -63,15 +85,11 @@ func (g *Guard) read(ctx context.Context, resource string, token pawl.Token) (Pa
 
 // compare does the work of Check, given resp, the result of reading the key with the resource's
 // highest tokens.
-func (g *Guard) compare(resource string, token pawl.Token, resp *clientv3.GetResponse) (_ Part, err error) {
+func (g *Guard) compare(resource string, token pawl.Token, resp *clientv3.GetResponse) (Part, error) {
 	key := g.key(resource)
-	var before fence.Mark
-	var revision int64 // stays 0 if the key does not exist, which is how etcd compares a missing key
-	if len(resp.Kvs) > 0 {
-		revision = resp.Kvs[0].ModRevision
-		if before, err = parse(string(resp.Kvs[0].Value)); err != nil {
-			return Part{}, fmt.Errorf("fenceetcd: the key %q is corrupt or was not written by a guard: %w: restore it, or delete it when no client can hold the lock", key, err)
-		}
+	before, revision, err := g.stored(resource, resp)
+	if err != nil {
+		return Part{}, err
 	}
 	after, err := before.Raise(resource, token)
 	if err != nil {

@@ -144,7 +144,7 @@ func TestAHandlerHasTheTokenOfItsRequest(t *testing.T) {
 	}
 }
 
-// With Options.Reads, a read raises the mark too, so an earlier holder can't change the data between a
+// A read raises the mark too, so an earlier holder can't change the data between a
 // holder's read and its write.
 func TestAGuardedReadFencesOutOlderTokens(t *testing.T) {
 	do := func(h http.Handler, method, field string) int {
@@ -159,9 +159,9 @@ func TestAGuardedReadFencesOutOlderTokens(t *testing.T) {
 	for _, read := range []string{http.MethodGet, http.MethodHead} {
 		for _, reads := range []bool{true, false} {
 			h := fencehttp.Guard(new(fence.Memory), text("ok"), &fencehttp.Options{Reads: reads})
-			late, refused := 200, 200
+			late, refused := 412, 200
 			if reads {
-				late, refused = 412, 409
+				refused = 409
 			}
 			for _, step := range []struct {
 				method, field string
@@ -469,4 +469,71 @@ func FuzzHeader(f *testing.F) {
 			t.Fatalf("%q is %q, %+v, and after a round trip %q, %+v, %v", field, gotName, gotToken, name, token, err)
 		}
 	})
+}
+
+func TestAReadUnderAnotherLockIsServedAndBindsNothing(t *testing.T) {
+	for name, options := range map[string]*fencehttp.Options{"default": nil, "Lock": {Lock: func(*http.Request) string { return "lock" }}} {
+		h := fencehttp.Guard(new(fence.Memory), text("ok"), options)
+		afterFirstRead := http.StatusOK // without Lock, nothing says yet whose resource it is
+		if options != nil {
+			afterFirstRead = http.StatusPreconditionFailed
+		}
+		for _, step := range []struct {
+			method, field string
+			want          int
+		}{
+			{http.MethodGet, "/r other:x:9", http.StatusOK},
+			{http.MethodGet, "/elsewhere lock:x:9", http.StatusOK},
+			{http.MethodGet, "malformed", http.StatusOK},
+			{http.MethodGet, "/r lock:x:6", http.StatusOK},
+			{http.MethodPut, "/r lock:x:5", afterFirstRead},
+			{http.MethodPut, "/r lock:x:6", http.StatusOK},
+		} {
+			r, w := httptest.NewRequest(step.method, "/r", nil), httptest.NewRecorder()
+			r.Header.Set(fencehttp.Header, step.field)
+			if h.ServeHTTP(w, r); w.Code != step.want {
+				t.Errorf("%s: %s with %q: got %d, want %d", name, step.method, step.field, w.Code, step.want)
+			}
+		}
+	}
+}
+
+func TestARedirectCannotTurnAWriteIntoASuccessfulRead(t *testing.T) {
+	guarded := func(h http.Handler) http.Handler { return fencehttp.Guard(new(fence.Memory), h, nil) }
+	redirect := func(status int) http.Handler { return http.RedirectHandler("/new", status) }
+	fenced := pawl.ContextWithToken(t.Context(), pawl.Token{Key: "lock", Number: 5})
+	for _, test := range []struct {
+		name, method string
+		ctx          context.Context
+		old          http.Handler
+		fails        bool
+	}{
+		{"moved", http.MethodPut, fenced, redirect(301), true},
+		{"moved behind the guard", http.MethodPut, fenced, guarded(redirect(301)), true},
+		{"a proxy's login page", http.MethodPost, fenced, redirect(302), true},
+		{"found after the write", http.MethodPost, fenced, guarded(redirect(302)), false},
+		{"see other", http.MethodPost, fenced, redirect(303), false},
+		{"repeated as a write", http.MethodPut, fenced, redirect(308), false},
+		{"a read", http.MethodGet, fenced, redirect(301), false},
+		{"no token", http.MethodPut, t.Context(), redirect(301), false},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			mux := http.NewServeMux()
+			mux.Handle("/old", test.old)
+			mux.Handle("/new", guarded(text("ok")))
+			server := httptest.NewServer(mux)
+			defer server.Close()
+			r, _ := http.NewRequestWithContext(test.ctx, test.method, server.URL+"/old", strings.NewReader("data"))
+			resp, err := (&http.Client{Transport: &fencehttp.Transport{}}).Do(r)
+			if (err != nil) != test.fails {
+				t.Fatalf("got %v, want an error: %t", err, test.fails)
+			}
+			if err == nil {
+				defer resp.Body.Close()
+				if resp.StatusCode != http.StatusOK {
+					t.Errorf("got %s, want 200", resp.Status)
+				}
+			}
+		})
+	}
 }

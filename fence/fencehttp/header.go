@@ -23,6 +23,10 @@ import (
 // ASCII are escaped as %XX.
 const Header = "Fencing-Token"
 
+// writtenHeader marks a 302 response as the result of a write that the guard has accepted, unlike a
+// proxy's redirect to a login page.
+const writtenHeader = "Fencing-Written"
+
 // Set sets the Fencing-Token header in h for the given resource and token.
 func Set(h http.Header, resource string, token pawl.Token) {
 	h.Set(Header, escape(resource)+" "+escape(token.String()))

@@ -90,6 +90,19 @@ func (g *Guard) Do(ctx context.Context, resource string, token pawl.Token, write
 	return q.answered(answer, resource, token)
 }
 
+// boundScript compares the lock in the mark KEYS[1] with ARGV[1]. It uses no command that write.lua
+// does not, so that the same ACL permits it.
+const boundScript = `return redis.call('HMGET', KEYS[1], 'lock')[1] == ARGV[1] and 'bound' or 'unbound'`
+
+// BoundTo implements [fence.Inspector].
+func (g *Guard) BoundTo(ctx context.Context, resource, key string) (bool, error) {
+	answer, err := g.on.Eval(ctx, boundScript, []string{mark(resource)}, strings.Clone(key))
+	if err != nil {
+		return false, fmt.Errorf("fenceredis: read the stored tokens of %q: %w", resource, err)
+	}
+	return answer == "bound", nil
+}
+
 // unknown reports whether err is NOSCRIPT: the server has not cached the script, as after a
 // restart, a failover, or SCRIPT FLUSH.
 func unknown(err error) bool {

@@ -49,6 +49,7 @@ var statements = map[Dialect]struct {
 	table string
 	raise string // records the token unless it must be rejected. It also returns the row, unless the dialect needs read for that
 	read  string
+	lock  string // returns the lock name of a resource, without locking its row
 
 	// begun and ends detect a transaction that the database has ended on its own. begun runs right
 	// after the token check, and ends right before the commit. ends fails if it is no longer in the
@@ -75,6 +76,8 @@ ON CONFLICT (resource) DO UPDATE SET
 	shared = CASE WHEN f.lock_name = excluded.lock_name AND f.exclusive <= excluded.shared
 		THEN greatest(f.shared, excluded.shared) ELSE f.shared END
 RETURNING encode(convert_to(lock_name, getdatabaseencoding()), 'hex'), exclusive, shared`,
+		lock: `SELECT encode(convert_to(lock_name, getdatabaseencoding()), 'hex') FROM pawl_fence
+WHERE resource = convert_from($1, getdatabaseencoding()) COLLATE "C"`,
 	},
 
 	// The upsert locks the row, and sees the latest committed values. At REPEATABLE READ a plain SELECT
@@ -98,6 +101,7 @@ ON DUPLICATE KEY UPDATE
 	exclusive = IF(lock_name = VALUES(lock_name) AND exclusive <= VALUES(exclusive) AND shared <= VALUES(exclusive), VALUES(exclusive), exclusive),
 	shared = IF(lock_name = VALUES(lock_name) AND exclusive <= VALUES(shared), GREATEST(shared, VALUES(shared)), shared)`,
 		read: `SELECT lock_name, exclusive, shared FROM pawl_fence WHERE resource = UNHEX(?) FOR UPDATE`,
+		lock: `SELECT lock_name FROM pawl_fence WHERE resource = UNHEX(?)`,
 
 		// In MySQL, a deadlock rolls back the whole transaction, and a DDL statement commits it. If the
 		// caller misses that, its later statements run outside the transaction, and Commit reports no
@@ -122,5 +126,6 @@ ON CONFLICT (resource) DO UPDATE SET
 	shared = CASE WHEN f.lock_name = excluded.lock_name AND f.exclusive <= excluded.shared
 		THEN max(f.shared, excluded.shared) ELSE f.shared END
 RETURNING lock_name, exclusive, shared`,
+		lock: `SELECT lock_name FROM pawl_fence WHERE resource = ?`,
 	},
 }

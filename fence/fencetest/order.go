@@ -79,6 +79,25 @@ func oneLockEach(s *stage) {
 	}
 	s.accept(g, r, exclusive(5))
 	s.holds(r, exclusive(5), exclusive(5))
+	if inspector, ok := g.(fence.Inspector); ok {
+		tellsItsLock(s, inspector)
+	}
+}
+
+func tellsItsLock(s *stage, g fence.Inspector) {
+	for _, key := range []string{"lock", "fermé 100%"} {
+		r := s.resource() + key
+		expect := func(key string, want bool) {
+			if got, err := g.BoundTo(s.ctx, r, key); got != want || err != nil {
+				s.Errorf("BoundTo %q: got %t and %v, want %t", key, got, err, want)
+			}
+		}
+		expect("other", false)
+		expect(key, false)
+		s.accept(g, r, pawl.Token{Key: key, Number: 5})
+		expect(key, true)
+		expect(key+" ", false)
+	}
 }
 
 func resourcesAreApart(s *stage) {

@@ -3,6 +3,7 @@ package users
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"unicode"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/internal/textfile"
+	"github.com/pawlock/pawl/serve"
 )
 
 const (
@@ -53,8 +55,9 @@ func lineError(lines []line, at line, err error) error {
 	return fmt.Errorf("line %d %w", at.number, err)
 }
 
-// A secret is a user's credential: a password hash, or a token.
+// A secret is a user's credential: a password hash, or a token. With neither, the user has no login.
 type secret struct {
+	line   int      // its number in the file
 	hash   []byte   // the password's bcrypt hash
 	tokens []string // digests of the token's accepted forms: exactly as written and, if usable, trimmed (see addUser)
 }
@@ -81,7 +84,58 @@ func (l *Login) readUsers() error {
 			return lineError(lines, at, err)
 		}
 	}
+	l.assignTokens()
 	return nil
+}
+
+// assignTokens lets each user log in with a token, unless another user has it too. Either could then
+// act as the other, so neither gets a login.
+func (l *Login) assignTokens() {
+	owners := map[string]int{}
+	for _, s := range l.users {
+		for _, token := range s.tokens {
+			owners[token]++
+		}
+	}
+
+	byLine := func(a, b string) int { return l.users[a].line - l.users[b].line }
+	for _, name := range slices.SortedFunc(maps.Keys(l.users), byLine) {
+		s := l.users[name]
+		if slices.ContainsFunc(s.tokens, func(token string) bool { return owners[token] > 1 }) {
+			l.refuse(line{number: s.line, name: name}, "has the same token as another user", "give each user their own")
+			continue
+		}
+		for _, token := range s.tokens {
+			l.bearer[token] = name
+		}
+	}
+}
+
+// refuse gives the user of a line no login. The user stays known, so that --operators and --rights may
+// still name it, and the other users can log in.
+func (l *Login) refuse(at line, why, cure string) {
+	l.users[at.name] = secret{line: at.number}
+	l.warn(at, why+", so it gives no login: "+cure)
+}
+
+// hasRole reports whether a role follows the secret in value, the text after a user's name. Prefixes may
+// follow the role, as in the --rights file.
+func hasRole(value string) bool {
+	words := strings.FieldsFunc(value, func(r rune) bool { return unicode.IsSpace(r) || r == ':' || r == ',' })
+	if comment := slices.IndexFunc(words, func(word string) bool { return word[0] == '#' }); comment > 0 {
+		words = words[:comment]
+	}
+	if len(words) < 2 {
+		return false
+	}
+	afterSecret := len(words[0]) >= minToken && isRole(words[1])
+	return afterSecret || isRole(words[len(words)-1])
+}
+
+func isRole(word string) bool {
+	return slices.ContainsFunc([]serve.Role{serve.Viewer, serve.Locker, serve.Operator}, func(role serve.Role) bool {
+		return strings.EqualFold(word, role.String())
+	})
 }
 
 // addUser adds the user that a line of the --users file defines. A token may itself contain spaces and
@@ -98,17 +152,19 @@ func (l *Login) addUser(at line) error {
 		return errors.New("is not NAME:HASH or NAME:TOKEN")
 	case l.has(at.name):
 		return errors.New("repeats a user name")
+	case hasRole(at.value):
+		l.refuse(at, "has a role, which this file can't enforce", "remove the role, and put it in --rights")
+		return nil
 	case notHash == nil:
 		l.decoy = []byte(clean)
-		l.users[at.name] = secret{hash: l.decoy}
+		l.users[at.name] = secret{line: at.number, hash: l.decoy}
 		return nil
 	case otherHash(at.value):
 		return errors.New("has a hash that is not bcrypt: create one with htpasswd -B")
 	case len(at.value) < minToken:
 		return errors.New("has a token that is easy to guess: generate one with openssl rand -hex 20")
 	}
-	exact := l.digest(at.value)
-	tokens := []string{exact}
+	tokens := []string{l.digest(at.value)}
 	usable := len(clean) >= minToken && !otherHash(clean) && clean[0] != '#'
 	if usable && clean != at.value {
 		tokens = append(tokens, l.digest(clean))
@@ -119,16 +175,7 @@ func (l *Login) addUser(at line) error {
 	} else if input.Unquote(clean) != clean || strings.Contains(clean, ":") {
 		l.warn(at, "has quotes or a second colon that count as part of its token: remove them, and put roles in --rights")
 	}
-	l.users[at.name] = secret{tokens: tokens}
-	for _, token := range tokens {
-		taken := l.bearer[token] != ""
-		if taken {
-			l.warn(at, "has the same token as another user: give each user their own")
-		}
-		if !taken || token == exact {
-			l.bearer[token] = at.name
-		}
-	}
+	l.users[at.name] = secret{line: at.number, tokens: tokens}
 	return nil
 }
 

@@ -1,11 +1,15 @@
 package users
 
 import (
+	"encoding/base64"
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+
+	"golang.org/x/crypto/bcrypt"
 
 	"github.com/pawlock/pawl/serve"
 )
@@ -43,7 +47,7 @@ func TestUsersFileSpellings(t *testing.T) {
 
 func TestAllTextAfterTheColonIsAToken(t *testing.T) {
 	tokens := map[string]string{
-		"a": "short # but the rest makes it long", "a ": "0123456789abcdef0123:locker:x/", "b": " 0123456789abcdef012",
+		"a": "short # but the rest makes it long", "a ": "0123456789abcdef0123:team:x/", "b": " 0123456789abcdef012",
 		"c": "a phrase of many words #1", "d": "fedcba9876543210fedc #2", "e": `"00112233445566778899"`,
 	}
 	text := ""
@@ -93,6 +97,48 @@ func TestAppendedUTF16IsNamedWithItsLine(t *testing.T) {
 		const want = "line 3 has NUL bytes, and looks like UTF-16"
 		if _, err := Load(c); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+}
+
+func TestALineWithARoleOrASharedTokenGivesNoLogin(t *testing.T) {
+	const token, other = "0123456789abcdef0123", "fedcba9876543210fedc"
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, test := range []struct {
+		lines, password string
+		want            serve.Role
+	}{
+		{"ann:" + string(hash) + " viewer", "secret", serve.None},
+		{"ann:" + string(hash) + ":Locker", "secret", serve.None},
+		{"ann:" + token + " viewer", token + " viewer", serve.None},
+		{"ann:" + token + " viewer # for audits", token + " viewer # for audits", serve.None},
+		{"ann:" + token + " locker billing/", token + " locker billing/", serve.None},
+		{"ann:" + token + "\nbob:" + token, token, serve.None},
+		{"ann:" + token + "\nbob:" + token + " # a copy", token, serve.None},
+		{"ann:" + token + " # our operator", token, serve.Operator},
+		{"ann:the operator of this machine", "the operator of this machine", serve.Operator},
+	} {
+		l, err := Load(Config{File: fileWith(t, test.lines+"\nci:"+other), Operators: []string{"ann", "ci"}})
+		if err != nil {
+			t.Fatalf("%q: %v", test.lines, err)
+		}
+		roleOf := func(header string) serve.Role {
+			_, role := l.Authorize(&http.Request{Header: http.Header{"Authorization": {header}}})
+			return role
+		}
+		basic := roleOf("Basic " + base64.StdEncoding.EncodeToString([]byte("ann:"+test.password)))
+		if bearer := roleOf("Bearer " + test.password); basic != test.want || bearer != test.want {
+			t.Errorf("%q: got %v and %v, want %v", test.lines, basic, bearer, test.want)
+		}
+		if got := roleOf("Bearer " + other); got != serve.Operator {
+			t.Errorf("%q: another user got %v, want a login", test.lines, got)
+		}
+		logged := regexp.MustCompile(`line 1 of --users .* gives no login: `).MatchString(strings.Join(l.Warnings, "\n"))
+		if logged != (test.want == serve.None) {
+			t.Errorf("%q: got the warnings %q", test.lines, l.Warnings)
 		}
 	}
 }
