@@ -201,7 +201,7 @@ var choices = map[string][]string{
 	"on-lost":      {"kill", "signal:", "ignore"},
 	"on-request":   {"ignore", "signal:"},
 	"pgroup":       {"auto", "same", "new"},
-	"leftovers":    {"warn", "wait", "kill"},
+	"leftovers":    {"auto", "warn", "wait", "kill"},
 	"show-command": {showName, showFull, showNone},
 	"sort":         {"name", "age", "ttl", "waiters"},
 	"require":      promises,

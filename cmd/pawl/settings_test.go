@@ -109,6 +109,8 @@ func settingCases() []settingCase {
 		{"on-lost", "signal:USR1", jobs, loseLock, `USR1 sent.*status 79`},
 		{"on-request", "signal:USR1", jobs, `TTL=9s JOB='pawl request-release k; exec sleep 600' subject --ok-signals USR1`, succeeded},
 		{"leftovers", "kill", jobs, `JOB='sleep 600 & echo $! >pid' subject && ! kill "$(cat pid)"`, succeeded},
+		{"leftovers", "kill", []string{"acquire --for-pid"}, `sh -c 'pawl acquire k --for-pid $$; sleep 600 & echo $! >pid; sleep 4' && await status 1 pawl show -q k && ! grep -s '^State:.[^Z]' "/proc/$(cat pid)/status"`, succeeded},
+		{"on-lost", "signal:USR1", []string{"acquire --for-pid"}, `sh -c 'trap "exit 7" USR1; pawl acquire k --ttl 9s --for-pid $$; pawl force-release k --yes --id "$(pawl show k | sed -n "s/.*id: //p")"; while :; do sleep .1; done'`, `status 7\n$`},
 		{"pgroup", "same", jobs, `JOB='! kill -s 0 -- -$$' subject`, succeeded},
 		{"show-command", "full", []string{"run", "once"}, `JOB='pawl show k' subject`, `sh -c 'pawl show k'`},
 		{"concurrent-attempts", "1", []string{"serve"}, "", ""}, // see expectOneAttemptAtATime
@@ -122,6 +124,10 @@ func settingCases() []settingCase {
 		{"min-hold", "5h", []string{"once"}, `subject && ! unconfigured show k | grep -wE '4h59m|5h'`, succeeded},
 		{"wait", "1h", []string{"once"}, `hold; subject`, `status 75`},
 		{"wait", "1h", []string{"request-release"}, `subject`, succeeded},
+
+		// Without --for-pid there is no script.
+		{"leftovers", "kill", []string{"acquire"}, ignored, ""},
+		{"on-lost", "signal:USR1", []string{"acquire"}, ignored, ""},
 
 		// These commands have a global flag, but no use for it.
 		{"url", "invalid", storeless, ignored, ""},

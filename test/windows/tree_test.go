@@ -86,23 +86,25 @@ func (a *account) leaveChild(line string) (*invocation, descendants) {
 	return holder, child
 }
 
-func TestLeftoversOutlivePawlByDefault(t *testing.T) {
+func TestLeftoversWarnLetsThemOutlivePawl(t *testing.T) {
 	t.Parallel()
 	a := newAccount(t)
-	holder, _ := a.leaveChild("run job")
+	holder, _ := a.leaveChild("run --leftovers warn job")
 	holder.exits(0, "1 process", "--leftovers=warn")
 	a.pawl("acquire -n job").exits(0)
 	a.finish("child")
 }
 
-func TestLeftoversWaitKeepsTheLock(t *testing.T) {
+func TestLeftoversKeepTheLock(t *testing.T) {
 	t.Parallel()
-	a := newAccount(t)
-	holder, _ := a.leaveChild("run --leftovers wait job")
-	holder.prints("--leftovers=wait")
-	a.pawl("acquire -n job").exits(75)
-	a.finish("child")
-	holder.exits(0)
+	for line, says := range map[string]string{"run job": "--leftovers=auto", "run --leftovers wait job": "--leftovers=wait"} {
+		a := newAccount(t)
+		holder, _ := a.leaveChild(line)
+		holder.prints(says)
+		a.pawl("acquire -n job").exits(75)
+		a.finish("child")
+		holder.exits(0)
+	}
 }
 
 func TestLeftoversAreKilled(t *testing.T) {

@@ -57,6 +57,9 @@ func (k *tracker) follow() {
 	}
 }
 
+// killChildren does nothing, because orphans don't become children of this process.
+func (*tracker) killChildren() {}
+
 // Empty implements finder.
 func (k *tracker) Empty() bool {
 	_, exited := k.tree.Ended()

@@ -34,6 +34,10 @@ func ignored(s os.Signal) bool { return signal.Ignored(s) }
 
 func parentOf(int) (parent int, known bool) { return 0, false }
 
+func sweepCommand() []string { return nil }
+
+func readStrings(int, string) []string { return nil }
+
 func isStopped(int) bool { return false }
 
 // identity returns 0, because a process's start time is expensive to get on this platform. A PID that

@@ -13,6 +13,10 @@ var (
 	ErrOverran = errors.New("the command ran too long")
 )
 
+// ErrLeftovers means that the lock was released while processes of the command were still running.
+// The job has already named them.
+var ErrLeftovers = errors.New("the command has left processes running")
+
 // ErrNotKept means that the command was not started because its lease had too little time left.
 var ErrNotKept = errors.New("could not keep it")
 
