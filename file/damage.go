@@ -3,6 +3,7 @@ package file
 import (
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"github.com/pawlock/pawl/driver"
 )
@@ -17,9 +18,10 @@ type DamageError struct {
 // Error implements the error interface.
 func (e *DamageError) Error() string {
 	aside := filepath.Join(filepath.Dir(e.Path), "damaged-"+filepath.Base(e.Path))
+	quotes := strings.NewReplacer(`'`, `'\''`)
 	return fmt.Sprintf("the lock record %s is damaged (%s), so its holders are unknown: "+
 		"stop all programs that use it, or wait for the longest of their TTLs; then move the file away (mv '%s' '%s')",
-		e.Path, e.Why, e.Path, aside)
+		e.Path, e.Why, quotes.Replace(e.Path), quotes.Replace(aside))
 }
 
 // Unwrap returns driver.ErrRefused, for errors.Is.

@@ -83,7 +83,7 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 	backend := one.Backend
 	if !p.wasTyped("url") && storeName(p.urls) != backend {
 		if _, err := open.Parse(backend); err == nil {
-			p.urls = []string{backend}
+			p.useStoreOfLock(backend)
 		}
 	}
 	s, err := p.readStore()

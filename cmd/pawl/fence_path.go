@@ -8,27 +8,28 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 )
 
-// warnIfAmbiguous warns if the file that --state names depends on $PWD. The guard resolves ".."
+// refuseAmbiguousState fails if the file that --state names depends on $PWD. The guard resolves ".."
 // against $PWD, in which a shell keeps symlinks. systemd sets no $PWD, so there the same command
 // starts from the real directory, and never sees the tokens in the shell's file.
-func (p *program) warnIfAmbiguous(state string) {
+func refuseAmbiguousState(state string) error {
 	if filepath.IsAbs(state) || !strings.Contains(state, "..") {
-		return
+		return nil
 	}
 	logical, err := os.Getwd() // $PWD, if that names the working directory
 	if err != nil || logical != os.Getenv("PWD") {
-		return
+		return nil
 	}
 	physical, err := filepath.EvalSymlinks(logical)
 	if err != nil {
-		return
+		return nil
 	}
 	used, other := filepath.Join(logical, state), filepath.Join(physical, state)
 	if distinctDirectories(filepath.Dir(used), filepath.Dir(other)) {
-		p.say("--state %s is %s here, but %s without the symlink in $PWD, as under systemd. "+
+		return usage("--state %s is %s here, but %s without the symlink in $PWD, as under systemd. "+
 			"Checks that use different files can accept a stale token: pass the absolute path of the file with the highest tokens",
 			plain.Quote(state), plain.Quote(used), plain.Quote(other))
 	}
+	return nil
 }
 
 // distinctDirectories reports whether a and b both exist, and are different directories.

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -28,10 +29,10 @@ func TestAnErrorNamesTheOriginOfItsSetting(t *testing.T) {
 		cmd.Env = append(os.Environ(), "PAWL_URL="+open)
 		switch s {
 		case "url":
-			cmd.Env = append(cmd.Env, "PAWL_URL=")
+			cmd.Env = slices.DeleteFunc(cmd.Env, func(entry string) bool { return strings.HasPrefix(entry, "PAWL_URL=") })
 		case "password-file", "password-command":
 			cmd.Env = append(cmd.Env, "PAWL_URL="+locked)
-		case "concurrent-attempts":
+		case "concurrent-attempts", "allow-local-users":
 			cmd.Args = []string{"pawl", "serve", "--private"}
 		}
 		if origin == file {

@@ -11,19 +11,19 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// warnOfOverriddenProfile warns if PAWL_URL or the per-user file has replaced the profile's store. It
-// does so even with --quiet, because the lock excludes nobody in the store that the user meant.
-func (p *program) warnOfOverriddenProfile(target *storeurl.URL, from string) {
+// refuseOverriddenProfile fails if PAWL_URL or the per-user file has replaced the profile's store. Either
+// store may be the one in which the other clients hold the lock.
+func (p *program) refuseOverriddenProfile(target *storeurl.URL, from string) error {
 	profile := p.selectedProfile
 	// The Python and Node packages pass their argument in PAWL_URL, and may inherit a PAWL_PROFILE.
 	bothInEnvironment := from == "PAWL_URL" && p.profile == ""
 	if len(profile.URL) == 0 || p.wasTyped("url") || bothInEnvironment {
-		return
+		return nil
 	}
 	// pawl check may use the store of the enclosing run instead of the configured one.
 	meant, configured := joinedURL(profile.URL), joinedURL(p.values["url"].text)
 	if sameLocks(meant, target) || sameLocks(meant, configured) {
-		return
+		return nil
 	}
 	selector, advice := "--profile ", "unset PAWL_URL"
 	if p.profile == "" {
@@ -32,8 +32,8 @@ func (p *program) warnOfOverriddenProfile(target *storeurl.URL, from string) {
 	if from != "PAWL_URL" { // removing the file's url would move the user's other jobs to another store
 		advice = "add its url to that file, under [profile." + plain.Text(profile.Name) + "]"
 	}
-	p.say("warning: %s overrides %s%s, so pawl uses %s instead of %s; to use the profile's store, %s",
-		from, selector, plain.Shell(profile.Name), target, cmp.Or(storeName(profile.URL), "the profile's url, which is invalid"), advice)
+	return fail(exitConfig, "%s names %s, but %s%s names %s; to use the profile's store, %s, and to use the other one, pass it with --url",
+		from, target, selector, plain.Shell(profile.Name), cmp.Or(storeName(profile.URL), "a url that is invalid"), advice)
 }
 
 // sameLocks reports whether a and b differ at most in how a client connects. A nil URL names no locks.
@@ -42,7 +42,7 @@ func sameLocks(a, b *storeurl.URL) bool {
 }
 
 // tuningParameter matches the URL parameters that neither select the locks nor protect them, as a
-// quarantine does. Any other parameter counts as a difference, so a new one can't hide the warning.
+// quarantine does. Any other parameter counts as a difference, so a new one can't hide a conflict.
 const tuningParameter = `(?i)timeout|^(pool_|conn_|ssl|tls)|_conns$|` +
 	`^(client_name|application_name|protocol|retention|session|tick|replicas|addressing|channel_binding|default_query_exec_mode|target_session_attrs)$`
 

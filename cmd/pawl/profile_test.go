@@ -1,42 +1,44 @@
 package main
 
 import (
-	"strings"
+	"io"
 	"testing"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/config"
 )
 
-// profileWarning returns what pawl says if the per-user file has the url mine, and the system-wide
+// profileConflict returns pawl's error if the per-user file has the url mine, and the system-wide
 // profile prod has the url theirs. flag is the value of --profile.
-func profileWarning(t *testing.T, flag, mine, theirs string) string {
+func profileConflict(t *testing.T, flag, mine, theirs string) string {
 	t.Helper()
-	var said strings.Builder
+	if storeName([]string{mine}) == "" || storeName([]string{theirs}) == "" {
+		t.Fatalf("got %s and %s, want two valid URLs", mine, theirs)
+	}
 	p := &program{
-		err: &said, quiet: true, profile: flag, urls: []string{mine},
+		err: io.Discard, profile: flag, urls: []string{mine},
 		values:          map[config.Setting]value{"url": {[]string{mine}, "user.toml"}},
 		selectedProfile: config.Profile{Name: "prod", URL: []string{theirs}},
 	}
-	if _, err := p.target(); err != nil || storeName([]string{theirs}) == "" {
-		t.Fatalf("%s and %s: got %v, want two valid URLs", mine, theirs, err)
+	if _, err := p.target(); err != nil {
+		return err.Error()
 	}
-	return said.String()
+	return ""
 }
 
-func TestAUserFileThatOverridesAProfileIsWarnedOf(t *testing.T) {
+func TestAUserFileThatOverridesAProfileIsRefused(t *testing.T) {
 	for flag, selector := range map[string]string{"prod": "--profile prod", "": "PAWL_PROFILE=prod"} {
-		want := "pawl: warning: url in user.toml overrides " + selector + ", so pawl uses redis://a:6379/0 instead of redis://b:6379/0; " +
-			"to use the profile's store, add its url to that file, under [profile.prod]\n"
-		if got := profileWarning(t, flag, "redis://:secret@a", "redis://:secret@b"); got != want {
+		want := "url in user.toml names redis://a:6379/0, but " + selector + " names redis://b:6379/0; " +
+			"to use the profile's store, add its url to that file, under [profile.prod], and to use the other one, pass it with --url. exit 78"
+		if got := profileConflict(t, flag, "redis://:secret@a", "redis://:secret@b"); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }
 
-func TestAProfileWithTheSameLocksIsNotWarnedOf(t *testing.T) {
+func TestAProfileWithTheSameLocksIsAccepted(t *testing.T) {
 	for _, test := range []struct {
 		mine, theirs string
-		warns        bool
+		refused      bool
 	}{
 		{"redis://h?dial_timeout=2s&pool_size=4&client_name=me", "redis://h", false},
 		{"redis://me:secret@h:6379/0?prefix=lock:", "redis://h", false},
@@ -55,8 +57,8 @@ func TestAProfileWithTheSameLocksIsNotWarnedOf(t *testing.T) {
 		{"s3://bucket?endpoint=http://h", "s3://bucket", true},
 		{"kubernetes://jobs?context=staging", "kubernetes://jobs", true},
 	} {
-		if got := profileWarning(t, "prod", test.mine, test.theirs); (got != "") != test.warns {
-			t.Errorf("%s over %s: got %q, want a warning: %v", test.mine, test.theirs, got, test.warns)
+		if got := profileConflict(t, "prod", test.mine, test.theirs); (got != "") != test.refused {
+			t.Errorf("%s over %s: got %q, want an error: %v", test.mine, test.theirs, got, test.refused)
 		}
 	}
 }

@@ -23,7 +23,7 @@ import (
 // startServer starts pawl serve on a free port, and returns its URL.
 func startServer(t *testing.T, url string, args ...string) (*pawlRun, string) {
 	t.Helper()
-	r := startPawl(t, url, append([]string{"serve", "--listen", "127.0.0.1:0"}, args...)...)
+	r := startPawl(t, url, append([]string{"serve", "--listen", "127.0.0.1:0", "--allow-local-users"}, args...)...)
 	address := ""
 	polltest.Until(t, "the address of the server", func() bool {
 		address = strings.TrimPrefix(regexp.MustCompile(` http://127\.0\.0\.1:[0-9]+`).FindString(r.stderr.String()), " ") // the leading space excludes a store's endpoint= URL
@@ -70,44 +70,61 @@ func TestTheServerIsClosedToTheNetworkUnlessItHasUsers(t *testing.T) {
 	}
 }
 
-func TestTheServerWarnsOfAnEmptyFlagThatTurnsProtectionOff(t *testing.T) {
+func TestTheServerRefusesAFlagThatLeavesProtectionOff(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ name, flags, want string }{
-		{"no flags", "", ""},
-		{"users", "--users=", "--users"},
-		{"a proxy's header", "--user-header=", "--user-header"},
-		{"both TLS files", "--tls-cert= --tls-key=", "--tls-cert"},
-		{"only the TLS key", "--tls-key=", "--tls-key"},
-		{"hosts with users", "--user-header=X-User --hosts=", "--hosts"},
-		{"hosts without users allow only this machine", "--hosts=", ""},
-		{"operators make all users read-only", "--user-header=X-User --operators=", ""},
-		{"flags with values", "--user-header=X-User --hosts=locks.example.com", ""},
+	for flags, want := range map[string]string{
+		"--users=":                      "--users is empty",
+		"--user-header=":                "--user-header is empty",
+		"--tls-cert= --tls-key=":        "--tls-cert is empty",
+		"--user-header=X-User --hosts=": "--hosts is empty",
+		"--listen= --users=users":       "--listen is empty",
+		"--user-header=X-User":          "--user-header needs --hosts",
+	} {
+		r := startPawl(t, fileURL(t), strings.Fields("serve --check "+flags)...)
+		if got := r.wait().ExitStatus(); got != exitUsage || !strings.Contains(r.stderr.String(), want) {
+			t.Errorf("%s: got exit code %d, want %d and %q", flags, got, exitUsage, want)
+		}
+	}
+}
+
+func TestAServerWithoutLoginsKeepsItsCredentialsFromLocalUsers(t *testing.T) {
+	t.Parallel()
+	const port = "127.0.0.1:1" // --check does not connect
+	for _, c := range []struct {
+		name, url, flags string
+		want             int
+	}{
+		{"files", fileURL(t), "", exitOK},
+		{"SQLite", "sqlite://" + t.TempDir() + "/db", "", exitOK},
+		{"open Redis", "redis://" + port, "", exitOK},
+		{"password", "redis://:p@" + port, "", exitConfig},
+		{"password command", "redis://" + port, "--password-command=echo", exitConfig},
+		{"Sentinel's password", "redis+sentinel://" + port + "/m?sentinel_password=p", "", exitConfig},
+		{"Redlock", "redlock://:p@127.0.0.1:1,127.0.0.1:2,127.0.0.1:3", "", exitConfig},
+		{"client certificate", "rediss://" + port + "?cert=c&key=k", "", exitConfig},
+		{"Redlock's client certificate", "redlock+rediss://127.0.0.1:1,127.0.0.1:2,127.0.0.1:3?cert=c&key=k", "", exitConfig},
+		{"NATS token", "nats://token@" + port, "", exitConfig},
+		{"NATS credentials", "nats://" + port + "?creds=c", "", exitConfig},
+		{"PostgreSQL", "postgres://" + port + "/db", "", exitConfig},
+		{"MySQL", "mysql://" + port + "/db", "", exitConfig},
+		{"Kubernetes", "kubernetes://jobs", "", exitConfig},
+		{"S3", "s3://bucket?endpoint=http://" + port, "", exitConfig},
+		{"consent", "redis://:p@" + port, "--allow-local-users", exitOK},
+		{"logins", "redis://:p@" + port, "--user-header=X-User --hosts=locks.example.com", exitOK},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r, _ := startServer(t, fileURL(t), strings.Fields(c.flags)...)
-			if got := emptyFlagsIn(r.stderr.String()); got != c.want {
-				t.Errorf("got warnings about %q, want %q", got, c.want)
+			r := startPawl(t, c.url, strings.Fields("serve --check "+c.flags)...)
+			got := r.wait().ExitStatus()
+			if advised := strings.Contains(r.stderr.String(), "--allow-local-users"); got != c.want || advised != (c.want != exitOK) {
+				t.Errorf("got exit code %d, want %d, and advice only with a refusal", got, c.want)
 			}
 		})
 	}
 
-	t.Run("the address, even with --quiet", func(t *testing.T) {
-		missing := filepath.Join(t.TempDir(), "users") // so the server exits before it listens
-		r := startPawl(t, fileURL(t), "serve", "--quiet", "--listen=", "--users", missing)
-		r.wait()
-		if got := emptyFlagsIn(r.stderr.String()); got != "--listen" {
-			t.Errorf("got warnings about %q, want --listen", got)
-		}
-	})
-}
-
-// emptyFlagsIn returns the flags that log warns about.
-func emptyFlagsIn(log string) string {
-	var flags []string
-	for _, match := range regexp.MustCompile(`warning: (\S+) is empty`).FindAllStringSubmatch(log, -1) {
-		flags = append(flags, match[1])
+	r := startPawl(t, "redis://:p@"+port, "serve", "--listen", "127.0.0.1:0")
+	if got := r.wait().ExitStatus(); got != exitConfig {
+		t.Errorf("without --check: got exit code %d, want %d", got, exitConfig)
 	}
-	return strings.Join(flags, " ")
 }
 
 func TestTheServerKnowsItsUsers(t *testing.T) {

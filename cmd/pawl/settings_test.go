@@ -75,7 +75,7 @@ func settingCases() []settingCase {
 		loseLock  = `TTL=9s JOB='pawl force-release k --id "$PAWL_HOLDER" --yes; exec sleep 600' subject`
 		overrun   = `TTL=1h JOB='exec sleep 600' subject --max-runtime 10ms`
 		occupy    = `JOB='touch busy; until [ -e finished ]; do sleep 0.05; done' subject --wait 1h & await test -e busy; `
-		logIn     = `export PAWL_URL=$REDIS; STORE="$REDIS&password=sesame"; (umask 077; echo sesame >password); subject`
+		logIn     = `export PAWL_URL=$REDIS PAWL_ALLOW_LOCAL_USERS=true; STORE="$REDIS&password=sesame"; (umask 077; echo sesame >password); subject`
 		succeeded = `status 0\n$`
 	)
 	var (
@@ -87,10 +87,10 @@ func settingCases() []settingCase {
 	)
 	return []settingCase{
 		// Without the url, a command announces the default store, or uses its handle's store without the password.
-		{"url", "$REDIS&password=sesame", withStore, `unset PAWL_URL; STORE="$REDIS&password=sesame"; subject >out 2>&1 && ! grep -q 'neither --url' out || ! cat out`, succeeded},
+		{"url", "$REDIS&password=sesame", withStore, `unset PAWL_URL; export PAWL_ALLOW_LOCAL_USERS=true; STORE="$REDIS&password=sesame"; subject >out 2>&1 && ! grep -q 'neither --url' out || ! cat out`, succeeded},
 		{"password-file", "password", withStore, logIn, succeeded},
 		{"password-command", "cat password", withStore, logIn, succeeded},
-		{"log-format", "json", all, `export PAWL_MISSPELT=1; subject`, `"message":"[^\n]*PAWL_MISSPELT`},
+		{"log-format", "json", all, `export PAWL_COLOR=pink; subject`, `"message":"[^\n]*PAWL_COLOR`},
 		{"color", "always", []string{"ls", "lab run"}, `subject`, `\x1b\[`},
 		{"color", "always", []string{"doctor"}, `subject --url "$REDIS&password=sesame"`, `\x1b\[`},
 		{"color", "always", []string{"verify"}, `start contend verify --duration 1h; contested; kill -TERM $!; wait; cat log`, `\x1b\[`},
@@ -113,6 +113,7 @@ func settingCases() []settingCase {
 		{"on-lost", "signal:USR1", []string{"acquire --for-pid"}, `sh -c 'trap "exit 7" USR1; pawl acquire k --ttl 9s --for-pid $$; pawl force-release k --yes --id "$(pawl show k | sed -n "s/.*id: //p")"; while :; do sleep .1; done'`, `status 7\n$`},
 		{"pgroup", "same", jobs, `JOB='! kill -s 0 -- -$$' subject`, succeeded},
 		{"show-command", "full", []string{"run", "once"}, `JOB='pawl show k' subject`, `sh -c 'pawl show k'`},
+		{"allow-local-users", "true", []string{"serve"}, `export PAWL_URL="$REDIS&password=sesame"; subject`, succeeded},
 		{"concurrent-attempts", "1", []string{"serve"}, "", ""}, // see expectOneAttemptAtATime
 
 		// These are the exceptions that docs/reference/configuration.md lists.

@@ -60,7 +60,7 @@ type server struct {
 // start starts pawl serve on the store at url, and waits until it listens.
 func start(t *testing.T, url string, args ...string) *server {
 	t.Helper()
-	s := &server{t: t, args: append([]string{"serve", "--url", url}, args...), log: new(testserver.Output)}
+	s := &server{t: t, args: append([]string{"serve", "--allow-local-users", "--url", url}, args...), log: new(testserver.Output)}
 	t.Cleanup(func() {
 		s.kill()
 		if t.Failed() {

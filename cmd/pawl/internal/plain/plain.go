@@ -34,18 +34,6 @@ func Text(s string) string {
 // Quote returns s in double quotes, escaped as in a Go string.
 func Quote(s string) string { return strconv.Quote(s) }
 
-// POSIXShell returns s as one word for sh.
-func POSIXShell(s string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:@%+=,"
-	if s != "" && strings.Trim(s, plain) == "" {
-		return s
-	}
-	if Text(s) != s {
-		return "$" + "'" + strings.ReplaceAll(Text(strings.ReplaceAll(s, `\`, `\\`)), "'", `\'`) + "'"
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-}
-
 // Duration returns d in at most two units: 350ms, 4s, 7m13s, 3h5m, 2d4h. A
 // negative d is 0s.
 func Duration(d time.Duration) string {

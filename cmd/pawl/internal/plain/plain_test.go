@@ -32,7 +32,7 @@ func TestShellWordsCanBePasted(t *testing.T) {
 		{"a b", "'a b'"},
 		{"it's", `'it'\''s'`},
 		{"$(x)", "'$(x)'"},
-		{"a\x1b'\\", `$'a\x1b\'\\'`},
+		{"a\x1b'\\", `"$(printf 'a\033\047\134')"`},
 	} {
 		if got := plain.Shell(test.in); got != test.want {
 			t.Errorf("Shell(%q): got %s, want %s", test.in, got, test.want)
