@@ -59,7 +59,7 @@ func TestAStalledStderrDoesNotKeepTheLock(t *testing.T) {
 		messages string
 	}{
 		{"max-runtime", []string{"--max-runtime", "1", "k", "sleep", "600"}, exitMaxRuntime, "max-runtime"},
-		{"leftover", []string{"k", "-c", "tail -f /dev/null --pid $PPID 2>&- &"}, exitOK, "still running"},
+		{"leftover", []string{"--leftovers", "warn", "k", "-c", "tail -f /dev/null --pid $PPID 2>&- &"}, exitOK, "still running"},
 		{"verbose", []string{"-v", "--max-runtime", "1", "k", "sleep", "600"}, exitMaxRuntime, "got .*max-runtime.*released"},
 		{"command dies of a signal", []string{"-v", "k", "-c", "kill $$"}, -1, "got .*released"},
 	} {
