@@ -82,7 +82,8 @@ func TestTheNestJSExample(t *testing.T) {
 	})
 	t.Run("edited", func(t *testing.T) { // Both tests use one copy, because each copy is compiled.
 		e := e.edited(t, append(nestJSMistakes(t, e), "HOLD_MS = 60_000", "HOLD_MS = Number(process.env.HOLD_MS ?? 60_000)")...)
-		t.Run("mistakes", func(t *testing.T) { testMistakes(t, e, "intercepted", "hasty") })
+		t.Run("mistakes", func(t *testing.T) { testMistakes(t, e, "intercepted") })
+		t.Run("hasty interceptor", func(t *testing.T) { wantResponse(t, e.deploy(t).start().post("/counters/1/hasty"), "500") })
 		t.Run("hung job", func(t *testing.T) { testHungJob(t, e, "HOLD_MS=1000") })
 	})
 }
@@ -99,7 +100,7 @@ func testHungJob(t *testing.T, e example, env ...string) {
 func nestJSMistakes(t *testing.T, e example) []string {
 	const last, fence = `  @Get("metrics")`, `await lease.fence(manager, "postgres");`
 	interceptor := blocks(t, "guides/frameworks.md", "ts", "import type")[0]
-	// The guide's trap: run gets the Observable, and does not wait for it.
+	// run gets the Observable, and must refuse it.
 	hasty := change(t, interceptor[strings.Index(interceptor, "@Injectable"):], "LockInterceptor", "HastyInterceptor",
 		"return from(", "return (", "lastValueFrom(next.handle())", "next.handle()")
 	unfenced := change(t, e.excerpt(t, "  @Post(", last), fence, "", "fenced", "locked")
@@ -166,9 +167,9 @@ func testExample(t *testing.T, e example) {
 	testShutdownDuringTheJob(d, b)
 }
 
-// testMistakes shows that the checks of testExample can fail. e has a period equal to the interval,
-// the routes "unlocked" and "unfenced", and a route each for the guide's advice and for its trap.
-func testMistakes(t *testing.T, e example, advice, trap string) {
+// testMistakes shows that the checks of testExample can fail. e gives once its whole short interval,
+// and has the routes "unlocked" and "unfenced", and one for the guide's advice and for each of its traps.
+func testMistakes(t *testing.T, e example, advice string, traps ...string) {
 	d := e.deploy(t)
 	late := startLateWriter(d)
 	a, b := late.service, d.start()
@@ -176,13 +177,13 @@ func testMistakes(t *testing.T, e example, advice, trap string) {
 	if got := incrementConcurrently(d, advice, 1, a, b); got != requests {
 		t.Errorf("%s: got %d of %d updates", advice, got, requests)
 	}
-	for i, route := range []string{"unlocked", trap} {
+	for i, route := range append([]string{"unlocked"}, traps...) {
 		if got := incrementConcurrently(d, route, 2+i, a, b); got >= requests {
 			t.Errorf("%s: got %d of %d updates, want fewer", route, got, requests)
 		}
 	}
 	if runs := countScheduledRuns(d, a, b); !slices.Contains(runs, 0) {
-		t.Errorf("with a period equal to the interval: got the runs %v, want a skipped one", runs)
+		t.Errorf("with the whole interval and a late start: got the runs %v, want a skipped one", runs)
 	}
 	if _, value := late.write("unfenced", 4, b, d.forceRelease); value != 3 {
 		t.Errorf("without a fence: got the value %d, want 3, which includes the late write", value)

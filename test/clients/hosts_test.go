@@ -26,7 +26,8 @@ func save(t *testing.T, dir, code string) {
 const djangoSettings = `# settings.py
 SECRET_KEY, ALLOWED_HOSTS, ROOT_URLCONF, INSTALLED_APPS = "test", ["*"], "urls", ["shop"]
 DEFAULT_AUTO_FIELD, TIME_ZONE = "django.db.models.AutoField", "UTC"
-LOGGING = {"version": 1, "handlers": {"stderr": {"class": "logging.StreamHandler"}}, "root": {"handlers": ["stderr"]}}
+LOGGING = {"version": 1, "disable_existing_loggers": False,
+    "handlers": {"stderr": {"class": "logging.StreamHandler"}}, "root": {"handlers": ["stderr"]}}
 DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "ATOMIC_REQUESTS": True, "CONN_MAX_AGE": None,
     "USER": "postgres", "HOST": "127.0.0.1", "PORT": %s, "NAME": %q}}
 `

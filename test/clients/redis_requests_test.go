@@ -55,9 +55,9 @@ func transcript(s redisScene, options []any) (lines []string, slow bool) {
 		for range random.IntN(7) {
 			key.WriteString(parts[random.IntN(len(parts))])
 		}
-		step(func() { w.hold(fmt.Sprint(&key, i), "ttl", long).leave() })
+		step(func() { w.hold(fmt.Sprint(strings.TrimLeft(key.String(), " \n"), i), "ttl", long).leave() })
 	}
-	for i, kind := range [][]any{{}, {"slots", 3}, {"kind", "read"}, {"every", 7_250_000}, {"ttl", 9_000_000}} {
+	for i, kind := range [][]any{{}, {"slots", 3}, {"kind", "read"}, {"every", 7_900_000}, {"ttl", 9_000_000}} {
 		kind = append([]any{"ttl", long}, kind...)
 		step(func() { w.hold("", "handle", w.hold(fmt.Sprint("passed", i), kind...).detach()).leave() })
 		step(func() { w.hold(fmt.Sprint("own", i), kind...).leave() })
@@ -75,6 +75,9 @@ func transcript(s redisScene, options []any) (lines []string, slow bool) {
 			continue
 		}
 		line := strings.Join(append([]string{c.name, c.sum}, c.words[2:]...), " | ")
+		if strings.Contains(line, "pawl-resumed/") { // A marker is a plain mutex, whose key follows a random ID.
+			continue
+		}
 		for _, r := range varyingParts {
 			line = r.pattern.ReplaceAllString(line, r.with)
 		}

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
@@ -184,7 +185,9 @@ func once(s scene) {
 	s.wantText(w.ask(s.key, "every", long).want("LockHeldError"), "has already run, and can run again in 3")
 	wantBusy(s, "once", "--every=1h")
 	w.hold(s.key+"2", "every", 500, "ttl", long).leave()
-	w.hold(s.key+"2", "every", 500, "wait", long)
+	w.hold(s.key+"2", "every", 500, "ttl", long, "wait", long)
+	time.Sleep(600 * time.Millisecond)
+	s.wantText(w.ask(s.key+"2", "every", 500).want("OverrunError"), "has not finished")
 }
 
 func hundredsOfLocks(s scene) {

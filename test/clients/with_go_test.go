@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -57,6 +58,10 @@ func handles(s scene) {
 	if got := second.token(); got != token {
 		s.Errorf("got the token %d, want still %d", got, token)
 	}
+	s.wantText(w.ask("", "handle", text).want("LockHeldError"), "already resumed")
+	if _, err := client.Resume(ctx, text); !errors.Is(err, library.ErrHeld) {
+		s.Errorf("got %v from a second Resume, want ErrHeld", err)
+	}
 	second.leave()
 	w.ask("", "handle", text).want("LockLostError")
 
@@ -74,15 +79,18 @@ func handles(s scene) {
 	must(s, err)
 	lease, err = client.Resume(ctx, text)
 	must(s, err)
+	w.ask("", "handle", text).want("LockHeldError")
 	err = lease.Downgrade(ctx, client.ReadLock(s.key+"w"))
+	must(s, err)
+	_, err = lease.Detach(ctx)
 	must(s, err)
 	w.ask("", "handle", text).want("LockLostError")
 
 	// A period outlasts the release by its last holder.
 	w.hold("", "handle", throughGo(w.hold(s.key+"o", "ttl", long, "every", 10*long).detach())).leave()
 	state, err := client.Inspect(ctx, s.key+"o")
-	if err != nil || len(state.Holders) != 1 || state.Holders[0].Left < 9*time.Hour {
-		s.Errorf("got %+v and %v, want that nearly ten hours are left", state, err)
+	if err != nil || len(state.Holders) != 1 || state.Holders[0].Left < 9*time.Hour || state.Holders[0].Left > 550*time.Minute {
+		s.Errorf("got %+v and %v, want that nearly eleven twelfths of ten hours are left", state, err)
 	}
 }
 

@@ -1,5 +1,5 @@
 export { Client, MemoryClient } from "./client.js";
-export { DeadlockError, LockHeldError, LockLostError, PawlError, StaleTokenError, UnavailableError } from "./errors.js";
+export { DeadlockError, LockHeldError, LockLostError, OverrunError, PawlError, StaleTokenError, UnavailableError } from "./errors.js";
 export { fenceTable } from "./fence.js";
 export { prometheusObserver, type PrometheusOptions } from "./prometheus.js";
 export type {

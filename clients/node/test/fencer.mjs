@@ -26,7 +26,13 @@ for await (const line of lines) {
     stdout.write("has read\n");
     await lines.next();
   }
-  const error = await client.resume(handle).then((lease) => lease.fence(connection, dialect, resource)).catch((error) => error);
+  const error = await client.resume(handle).then(async (lease) => {
+    try {
+      await lease.fence(connection, dialect, resource);
+    } finally {
+      await lease.detach(); // The next order may have the same handle.
+    }
+  }).catch((error) => error);
   if (!autocommit) await execute("COMMIT");
   stdout.write(`<${number++}> ${error ?? "accepted"}\n`);
 }

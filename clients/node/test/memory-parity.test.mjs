@@ -16,7 +16,7 @@ const KEYS = ["a", "b"];
 const MOST_WAITERS = 8; // More could queue inside the client, where the store does not count them.
 const nothing = () => {};
 
-const describe = (error) => `${error.name}: ${error.message.replace(/in \d+ s/, "in N s")}`;
+const describe = (error) => `${error.name}: ${error.message.replace(/in \d+ s/, "in N s").replace(/\d+ s ago/, "N s ago")}`;
 const outcome = (promise) => promise.then(() => "ok", describe);
 
 /** Returns a client with a store in this process, and one with the binary's. */
@@ -44,12 +44,17 @@ const CASES = {
   async "a once runs again in the next period, before its TTL ends"(client) {
     const began = Date.now();
     await client.once("k", 300, LONG).run(nothing);
-    return [[await outcome(client.once("k", 300, { waitMs: 30_000 }).acquire()), Date.now() - began >= 299], /^ok,true$/];
+    return [[await outcome(client.once("k", 300, { waitMs: 30_000 }).acquire()), Date.now() - began >= 274], /^ok,true$/];
   },
   async "a once keeps the key beyond its period while it runs"(client) {
     await client.once("k", 10, LONG).acquire();
     await sleep(50);
-    return [await outcome(client.once("k", 10).acquire()), /may still be running/];
+    const skips = [{}, { waitMs: 10 }, { maxHoldMs: 20 }, { maxHoldMs: HOUR }].map((options) => outcome(client.once("k", 10, options).acquire()));
+    return [(await Promise.all(skips)).join("\n"), /^(OverrunError: .* me started .* set maxHoldMs .*\n){3}LockHeldError: .*may still be running$/];
+  },
+  async "a once keeps the key for eleven twelfths of its interval, also after a resume"(client) {
+    await (await client.resume(await client.once("k", 12 * HOUR).run((lease) => lease.detach()))).release();
+    return [Math.round((await client.mutex("k").holders())[0].leftMs / HOUR), /^11$/];
   },
   async "a renewal does not shorten the period of a once"(client) {
     await (await client.once("k", HOUR).acquire()).renew();
@@ -79,10 +84,13 @@ const CASES = {
     await client.close();
     return [await waiter, /the client is closed/];
   },
-  async "a handle that is resumed twice is released twice"(client) {
+  async "a handle can't be resumed again until its lease has ended"(client) {
     const handle = await (await client.mutex("k").acquire()).detach();
-    const [a, b] = [await client.resume(handle), await client.resume(handle)];
-    return [[await outcome(a.release()), await outcome(b.release()), await outcome(client.resume(handle))], /^ok,ok,LockLostError.*was released$/];
+    const first = await client.resume(handle);
+    const results = [await outcome(client.resume(handle))];
+    const second = await client.resume(await first.detach());
+    results.push(await outcome(second.release()), await outcome(client.resume(handle)), await outcome(client.resume(handle)));
+    return [results, /^LockHeldError: resume "k": the handle is already resumed by me,ok(,LockLostError[^,]*was released){2}$/];
   },
   async "the handle of another store is refused"(client, t) {
     const others = [new MemoryClient(), new Client("mem://")];
@@ -90,8 +98,8 @@ const CASES = {
     const [handle, own] = await Promise.all([others[0], client].map((one) => one.mutex("k").run((lease) => lease.detach())));
     const fields = JSON.parse(Buffer.from(handle.slice("pawl1.".length), "base64url"));
     const ofRedis = `pawl1.${Buffer.from(JSON.stringify({ ...fields, b: "redis" })).toString("base64url")}`;
-    const results = [client.resume(handle), others[1].resume(own), client.resume(ofRedis)].map(outcome);
-    return [await Promise.all(results), /^LockLostError.*stolen.*,LockLostError.*expired.*,PawlError.*different kind of store/];
+    const results = [await outcome(client.resume(handle)), await outcome(others[1].resume(own)), await outcome(client.resume(ofRedis))];
+    return [results, /^LockLostError.*stolen.*,LockLostError.*expired.*,PawlError.*different kind of store/];
   },
   async "a lock that is not renewed expires"(client) {
     const lease = await client.mutex("k", { ttlMs: 6000, autoRenew: false }).acquire();
@@ -111,7 +119,7 @@ const CASES = {
     return [await Promise.all(locks.map((lock) => outcome(lock.acquire()))), /^(ok,)+ok$/];
   },
   async "invalid requests are rejected"(client) {
-    const tooLong = 366 * 24 * HOUR + 61_500;
+    const tooLong = 400 * 24 * HOUR + 61_500;
     const locks = [client.mutex(""), client.mutex("é".repeat(32_769)), client.mutex("k", { ttlMs: 99 }), client.mutex("k", { ttlMs: tooLong }),
       client.once("k", tooLong), client.semaphore("k", 2 ** 31)];
     const results = await Promise.all([...locks.map((lock) => lock.acquire()), locks[0].locked(), client.lose("k")].map(outcome));

@@ -47,7 +47,10 @@ async def fence(lease, resource, autocommit, snapshot):
 for number, order in enumerate(map(json.loads, sys.stdin)):
     try:
         lease = client.resume(order["handle"])
-        asyncio.run(fence(lease, order["resource"], order["autocommit"], order.get("snapshot")))
+        try:
+            asyncio.run(fence(lease, order["resource"], order["autocommit"], order.get("snapshot")))
+        finally:
+            lease.detach()  # The next order may have the same handle.
         print(f"<{number}> accepted", flush=True)
     except pawlock.PawlError as error:
         print(f"<{number}> {error!a}", flush=True)

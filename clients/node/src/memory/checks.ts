@@ -2,6 +2,7 @@
 import { inspect } from "node:util";
 
 import { PawlError } from "../errors.js";
+import { periodOf } from "../period.js";
 import type { ClaimFields } from "../store.js";
 
 export const UNLIMITED = 2 ** 31 - 1;
@@ -20,7 +21,10 @@ export function checkClaim({ key, label, ttl_ms, slots = 1, every_ms = 0 }: Clai
     throw new PawlError(`ttl_ms is ${ttl_ms}ms: pawl serve, which the Python and Node packages also use, requires at least ${MIN_TTL}ms`);
   }
   if (ttl_ms > MAX_TTL) throw new PawlError(`ttl_ms is ${formatHours(ttl_ms)}: memory allows at most ${formatHours(MAX_TTL)}`);
-  if (every_ms > MAX_TTL) throw new PawlError(`every_ms is ${every_ms}: with the store memory, a period must be 1 to ${MAX_TTL}`);
+  if (periodOf(every_ms) > MAX_TTL) {
+    const kept = `which keeps the key for ${formatHours(periodOf(every_ms))}`;
+    throw new PawlError(`every_ms is ${formatHours(every_ms)}, ${kept}: the longest period in this store is ${formatHours(MAX_TTL)}`);
+  }
   if (slots > UNLIMITED) throw new PawlError(`slots is ${slots}: it must be 1 to ${UNLIMITED}`);
   checkKey(key);
   checkLabel(label);

@@ -1,6 +1,7 @@
 // Implements the requests of the pawl serve HTTP API inside this process, directly on Redis. It must behave like the Go
 // server: see serve/waiter.go, serve/lease.go and serve/hold.go.
 import { PawlError } from "../errors.js";
+import { isOverrun } from "../period.js";
 import { heldError } from "../protocol.js";
 import type { Answers, Call, Grant, Requests, Store } from "../store.js";
 import { now } from "../timers.js";
@@ -8,7 +9,7 @@ import { AT_ONCE_WITHOUT_SOCKETS, Queues } from "../turns.js";
 import { Backend, type Settings } from "./backend.js";
 import type { Library } from "./library.js";
 import { namer, type Namer, type Names } from "./names.js";
-import { downgraded, type Held, holders, integer } from "./replies.js";
+import { ageOf, downgraded, type Held, holders, integer } from "./replies.js";
 import { describe, type Request, SCRIPT_TIMEOUT } from "./request.js";
 import { Runner } from "./runner.js";
 import { checkKey, MAX_TTL, StoredClaim, UNLIMITED } from "./stored-claim.js";
@@ -17,8 +18,6 @@ import { Alarm, Wakeups } from "./wakeups.js";
 const DRIFT = 0.01; // the fraction by which the client's and the server's clock rates may differ
 const ROUNDING = 2; // a safety margin for rounded times, in milliseconds
 const SHOWN_HOLDERS = 1000;
-// A token of at least this value is the time of its grant in microseconds. A lower one is a plain counter.
-const FIRST_TIME_TOKEN = 1e15;
 
 /** A store that runs pawl's scripts on its own connections, with the settings of the application's Redis client. */
 export class RedisStore implements Store {
@@ -74,7 +73,7 @@ export class RedisStore implements Store {
         noteResponse(call);
         // The lease counts from when the winning attempt was sent.
         if (!held) return { token: BigInt(claim.token), left_ms: lasts(claim.ttl, sent - began), waited_ms: Math.floor(sent - began), handle: claim };
-        if (sent >= waitEnd) throw heldError(`${describe(request)}: ${describeHeld(held)}`, [held.holder]);
+        if (sent >= waitEnd) throw heldError(`${describe(request)}: ${describeHeld(held)}`, [held.holder], isOverrun(claim.every, held.holder));
         const master = this.#runner.openLink?.connection.cluster?.masterOf(request.slot);
         // Retry within a third of the TTL, because the place in the queue expires unless it is refreshed.
         await this.#wakeups.wait(alarm, held, Math.min(waitEnd - now(), claim.ttl / 3), call.signal, master);
@@ -145,7 +144,7 @@ export class RedisStore implements Store {
    */
   async #restOfPeriod(request: Request, claim: StoredClaim): Promise<number> {
     const [time] = await this.#backend.inspect(request, claim.names, 1);
-    const age = claim.token < FIRST_TIME_TOKEN ? 0 : Math.max(integer(request, time) - claim.token, 0) / 1000;
+    const age = ageOf(claim.token, integer(request, time)) ?? 0;
     return Math.max(Math.ceil(claim.every - age), 0);
   }
 }

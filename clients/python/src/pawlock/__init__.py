@@ -3,7 +3,15 @@
 from ._client import Client
 from ._decorator import current_lease
 from ._election import Election
-from ._errors import DeadlockError, LockHeldError, LockLostError, PawlError, StaleTokenError, UnavailableError
+from ._errors import (
+    DeadlockError,
+    LockHeldError,
+    LockLostError,
+    OverrunError,
+    PawlError,
+    StaleTokenError,
+    UnavailableError,
+)
 from ._fence import fence_table
 from ._lease import Lease
 from ._lock import Lock
@@ -26,6 +34,7 @@ __all__ = [
     "MultiLease",
     "Notice",
     "Observer",
+    "OverrunError",
     "PawlError",
     "StaleTokenError",
     "UnavailableError",

@@ -1,0 +1,91 @@
+// Keeps two processes from resuming one handle.
+//
+// Both would send the same claim ID, so the store can't tell them apart. resume therefore first acquires a marker: an
+// ordinary mutex, whose key is derived from the claim, as in marker.go. Each renewal of the lease renews the marker first,
+// so the lease never outlasts it.
+//
+// The marker is released only when this process can no longer affect the claim. If the claim's release may still be in
+// flight, the marker is left to expire, or that release could end the next resumed lease.
+import { createHash } from "node:crypto";
+
+import type { Cancellation } from "./cancellation.js";
+import { newId } from "./claim-id.js";
+import { LockHeldError, UnavailableError, withHolder } from "./errors.js";
+import type { ParsedHandle } from "./handle.js";
+import { DENIED, GoneError, LoginError } from "./protocol.js";
+import type { Server } from "./server.js";
+import type { Answers, Handle, Requests } from "./store.js";
+
+const RELEASE_TIMEOUT = 1000;
+
+/** The marker of one call of resume. It does nothing if the store will never grant it. */
+export class Marker {
+  readonly #server: Server;
+  readonly #lockKey: string;
+  readonly #claim: Requests["acquire"];
+  #isPossible: boolean;
+  #mayBeStored = false;
+  #handle?: Handle;
+
+  constructor(server: Server, { key, id, ttlMs }: ParsedHandle, label: string) {
+    this.#server = server;
+    this.#lockKey = key;
+    // A digest, because the claim ID is a secret, and the key may be as long as the store allows.
+    const digest = createHash("sha256").update(`${id}\n${key}`).digest("hex");
+    this.#claim = { key: `pawl-resumed/${digest.slice(0, 32)}`, id: newId(), label, ttl_ms: ttlMs, wait_ms: 0 };
+    this.#isPossible = id !== "" && ttlMs > 0; // Otherwise the store rejects the handle.
+  }
+
+  /** Tries once, unless the marker is held already. After an UnavailableError, try again or call release. */
+  async acquire(timeoutMs: number): Promise<void> {
+    if (this.#handle || !this.#isPossible) return;
+
+    const what = `resume ${JSON.stringify(this.#lockKey)}`;
+    try {
+      this.#mayBeStored = true;
+      this.#handle = (await this.#server.post("acquire", this.#claim.key, this.#claim, timeoutMs)).handle;
+    } catch (error) {
+      if (error instanceof GoneError) { // An earlier try was granted, and has expired.
+        this.#claim.id = newId();
+        throw new UnavailableError(`${what}: the response arrived too late`);
+      }
+      if (error instanceof UnavailableError && !error.message.includes(DENIED)) throw error;
+
+      this.#mayBeStored = false;
+      if (error instanceof LoginError) throw error;
+      if (error instanceof LockHeldError) {
+        const who = error.holder?.label ? ` by ${error.holder.label}` : "";
+        throw withHolder(new LockHeldError(`${what}: the handle is already resumed${who}`), error.holder);
+      }
+      this.#isPossible = false;
+    }
+  }
+
+  /**
+   * Renews the marker and then the lock, within timeoutMs, and returns the lock's response. A lost marker rejects with
+   * GoneError too, because another process can then resume the handle.
+   */
+  async renewBefore(request: Requests["renew"], timeoutMs: number, signal?: Cancellation): Promise<Answers["renew"]> {
+    if (!this.#handle) return await this.#server.post("renew", this.#lockKey, request, timeoutMs, signal);
+
+    const own = await this.#server.post("renew", this.#claim.key, { handle: this.#handle }, timeoutMs / 2, signal).catch((error: unknown) => {
+      if (!(error instanceof GoneError)) throw error;
+      const why = `lock ${JSON.stringify(this.#lockKey)} is lost, because the marker of its resumed handle is: ${error.message}`;
+      throw new GoneError(why, error.reason, false);
+    });
+    const answer = await this.#server.post("renew", this.#lockKey, request, timeoutMs / 2, signal);
+    return { ...answer, left_ms: Math.min(answer.left_ms, own.left_ms) };
+  }
+
+  /** Releases or withdraws the marker. After a failure it expires by its TTL. */
+  async release(): Promise<void> {
+    if (!this.#mayBeStored) return;
+    this.#mayBeStored = false;
+
+    const { key } = this.#claim;
+    const sent = this.#handle
+      ? this.#server.post("release", key, { handle: this.#handle, retry: false }, RELEASE_TIMEOUT)
+      : this.#server.post("withdraw", key, this.#claim, RELEASE_TIMEOUT);
+    await sent.catch(() => undefined);
+  }
+}

@@ -1,0 +1,97 @@
+// The marker of a resumed handle, while the server fails.
+import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { test } from "node:test";
+
+import { stage } from "./stage.mjs";
+
+const MARKER_KEY = "pawl-resumed/3c779931111cefffc0b69a9194f79dd8"; // as in Go's TestTheKeyOfAMarker
+const fields = { k: "k", f: 7, w: 1, c: 1, i: `web/${"0".repeat(32)}.1`, t: 30e9 };
+const handle = `pawl1.${Buffer.from(JSON.stringify(fields)).toString("base64url")}`;
+
+const requests = (s) => s.sent.map((r) => `${r.op} ${r.handle === handle ? "lock" : "marker"}`);
+
+async function resumed(s, options) {
+  s.status = 200;
+  const lease = await s.client.resume(handle, options);
+  [s.status, s.sent] = [undefined, []];
+  return lease;
+}
+
+test("the marker is acquired and renewed first, and released last", async (t) => {
+  const s = stage(t);
+  s.status = 200;
+  const lease = await s.client.resume(handle);
+  await lease.renew();
+  await lease.release();
+  assert.deepEqual([s.sent[0].key, s.sent[0].ttl_ms], [MARKER_KEY, 30_000]);
+  assert.deepEqual(requests(s), ["acquire marker", "renew marker", "renew lock", "renew marker", "renew lock", "release lock", "release marker"]);
+});
+
+test("a held marker leaves the lock alone", async (t) => {
+  const s = stage(t);
+  s.status = 423;
+  await assert.rejects(s.client.resume(handle), { name: "LockHeldError", message: /"k": the handle is already resumed/ });
+  assert.deepEqual(requests(s), ["acquire marker"]);
+});
+
+for (const [status, body] of [[400, {}], [403, {}], [502, { error: "the store redis does not permit it to this server", denied: true }]]) {
+  test(`after the status ${status}, a handle is resumed without a marker`, async (t) => {
+    const s = stage(t);
+    const lease = s.client.resume(handle);
+    await s.pass();
+    s.status = 200;
+    s.open[0].answer(status, body);
+    await (await lease).release();
+    assert.deepEqual(requests(s), ["acquire marker", "renew lock", "release lock"]);
+  });
+}
+
+test("an outage fails the resume, and withdraws the marker", async (t) => {
+  const s = stage(t);
+  s.status = 503;
+  const outcome = s.outcome(s.client.resume(handle));
+  await s.pass(6000);
+  assert.equal((await outcome)[0], "UnavailableError");
+  assert.deepEqual([...new Set(requests(s))], ["acquire marker", "withdraw marker"]);
+  assert.equal(new Set(s.sent.map(({ id }) => id)).size, 1);
+});
+
+test("a lost marker ends the lease", async (t) => {
+  const s = stage(t);
+  const lease = await resumed(s);
+  s.status = 410;
+  await assert.rejects(lease.renew(), { name: "LockLostError", message: /"k" is lost, because the marker/ });
+});
+
+test("the lease does not outlast its marker", async (t) => {
+  const s = stage(t);
+  const lease = s.client.resume(handle, { autoRenew: false });
+  await s.pass();
+  await s.answer(200);
+  s.status = 200;
+  s.open[0].answer(200, { left_ms: 10_000 });
+  const { signal } = await lease;
+  await s.pass(9000);
+  assert.ok(signal.aborted);
+});
+
+for (const [name, maxHoldMs] of [["valid", Infinity], ["lost", 100]]) {
+  test(`the marker stays if the release of a ${name} lease is not confirmed`, async (t) => {
+    const s = stage(t);
+    const lease = await resumed(s, { maxHoldMs });
+    await s.pass(100);
+    s.status = 503;
+    s.outcome(lease.release());
+    await s.pass(20_000);
+    assert.deepEqual([...new Set(requests(s))], ["release lock"]);
+  });
+}
+
+test("close releases the marker after the lock", async (t) => {
+  const s = stage(t);
+  await resumed(s);
+  s.status = 200;
+  await s.client.close();
+  assert.deepEqual(requests(s), ["release lock", "release marker"]);
+});
