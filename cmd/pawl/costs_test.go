@@ -33,7 +33,7 @@ var ordinaryCosts = []struct {
 	idle  cost // of an open client that has released its lock, in idleTime
 }{
 	{"Redis", meteredRedis, cost{1, 1, 4}, cost{}},
-	// Three of the logins compare the listed sentinels.
+	// Three of the logins compare the listed sentinels, and also confirm the master.
 	{"Sentinel", meteredSentinel, cost{8, 8, 4}, cost{}},
 	// Three of the logins compare the listed seeds.
 	{"Cluster", meteredCluster, cost{5, 5, 4}, cost{}},

@@ -26,3 +26,8 @@ func TestAClientLeavesASentinelThatFallsSilentWithItsMaster(t *testing.T) {
 	t.Parallel()
 	redistest.SilentSentinel(t, adapter.Opener())
 }
+
+func TestASentinelMastersGrantsCountOnlyWhileItIsConfirmed(t *testing.T) {
+	t.Parallel()
+	redistest.ConfirmedMaster(t, adapter.Opener())
+}

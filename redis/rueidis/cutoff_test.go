@@ -26,3 +26,8 @@ func TestAClientStaysOnItsMasterWhileItsSentinelStalls(t *testing.T) {
 	t.Parallel()
 	redistest.StalledSentinel(t, adapter.Opener())
 }
+
+func TestASentinelMastersGrantsCountOnlyWhileItIsConfirmed(t *testing.T) {
+	t.Parallel()
+	redistest.ConfirmedMaster(t, adapter.Opener())
+}

@@ -16,6 +16,9 @@ import (
 // maxLag is how long a master under Sentinel accepts writes after it has lost its replicas.
 const maxLag = 3 * time.Second
 
+// failoverPause is how long a promoted master grants nothing with the default quarantine.
+const failoverPause = 41 * time.Second
+
 func singleRedis() store {
 	return store{
 		name: "redis", servers: 1, clients: []string{"rueidis", "ioredis"},
@@ -33,21 +36,31 @@ func redlock() store {
 	return s
 }
 
+// sentinel has the default settings of Redis and of pawl, and the clients that open a URL.
 func sentinel() store {
-	return sentinelWith(fmt.Sprint("?quarantine=", ttl+maxLag), fmt.Sprintf("min-replicas-to-write 1\nmin-replicas-max-lag %d\n", maxLag/time.Second))
+	s := sentinelWith("", "")
+	s.clients, s.pause = []string{"rueidis"}, failoverPause
+	return s
 }
 
-// sentinelControl has neither a quarantine nor the settings that a quarantine relies on.
+// sentinelOwnClient adds ioredis. A user's own client relies on the master to stop by itself.
+func sentinelOwnClient() store {
+	s := sentinelWith("", fmt.Sprintf("min-replicas-to-write 1\nmin-replicas-max-lag %d\n", maxLag/time.Second))
+	s.name, s.clients, s.pause = "sentinel-own-client", []string{"ioredis"}, failoverPause
+	return s
+}
+
+// sentinelControl has no quarantine, so nothing stops a master that is cut off.
 func sentinelControl() store {
-	s := sentinelWith("", "")
-	s.name, s.control = "sentinel-control", true
+	s := sentinelWith("?quarantine=off", "")
+	s.name, s.clients, s.control = "sentinel-control", []string{"rueidis"}, true
 	return s
 }
 
 // sentinelWith has a Redis server and a sentinel on each of three hosts.
 func sentinelWith(query, settings string) store {
 	return store{
-		name: "sentinel", servers: 3, clients: []string{"rueidis", "ioredis"},
+		name: "sentinel", servers: 3,
 		url: func(servers []host) string {
 			return "redis+sentinel://" + addrs(servers, extraPort) + "/locks" + query
 		},

@@ -150,6 +150,7 @@ func (r *run) inject(f fault) (episode, error) {
 	e := episode{fault: f, began: journal.Now()}
 	if f.served != nil {
 		e.served = r.clientsOn(f.served(v)...)
+		length += r.store.pause
 	}
 	log.Printf("%s for %.0f s at %.1f (leader %s, follower %s, client %s)", f, length.Seconds(), e.began.Seconds(), v.leader, v.follower, v.client)
 	if err := begin(); err != nil {

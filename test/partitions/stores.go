@@ -33,6 +33,8 @@ type store struct {
 	leads   func(h host) bool                  // nil if the servers don't talk to each other
 	healthy func(h host) bool                  // set with leads; h has rejoined its peers, and has caught up
 
+	pause time.Duration // how long a new leader may grant nothing
+
 	failoverLosesLocks bool // the manual allows an overlap when the servers lose each other
 	control            bool // the set-up is unsafe, and the run must find that
 }
@@ -40,7 +42,7 @@ type store struct {
 func (s store) String() string { return s.name }
 
 func stores() []store {
-	return []store{singleRedis(), sentinel(), sentinelControl(), cluster(), redlock(), etcd(), zooKeeper(), nats(), postgres()}
+	return []store{singleRedis(), sentinel(), sentinelOwnClient(), sentinelControl(), cluster(), redlock(), etcd(), zooKeeper(), nats(), postgres()}
 }
 
 func etcd() store {

@@ -20,9 +20,9 @@ import (
 // failover.
 //
 // A client library listens to one sentinel. If that one is cut off together with the master, it
-// keeps naming the master, which answers NOREPLICAS. After that error the Follower asks all listed
-// sentinels. If they name a successor, it closes the connections to the old master, and sends the
-// library's next dials to the successor.
+// keeps naming the master, which answers NOREPLICAS. After that error, or a grant that [evidence]
+// rejects, the Follower asks all listed sentinels. If they name a successor, it closes the
+// connections to the old master, and sends the library's next dials to the successor.
 type Follower struct {
 	Listening Listening
 
@@ -30,6 +30,8 @@ type Follower struct {
 	listed   *Listed
 	conns    sync.Map // the open *masterConn values, as keys
 	replaced sync.Map // the addresses of masters that had a successor at the last vote, as keys
+
+	responders responders
 }
 
 // NewFollower returns a Follower for listed, the sentinels of u. Give the client library
@@ -87,15 +89,16 @@ func (f *Follower) leaveReplaced(v votes) (left bool) {
 	return left
 }
 
-// Wrap returns a client that looks for a new master when requests fail. It returns c itself if f is
-// nil, or if there is no second sentinel to ask.
+// Wrap returns a client that looks for a new master when requests fail, if there is a second
+// sentinel to ask. It returns c itself if f is nil.
 func (f *Follower) Wrap(c Client) Client {
+	c.follower = f
 	if f == nil || len(f.listed.addrs) < 2 {
 		return c
 	}
 	n := &followingNode{Node: c.Node, client: c.Closer, follower: f}
 	n.closed, n.close = context.WithCancel(context.Background())
-	return Client{Node: n, Info: c.Info, Closer: n}
+	return Client{Node: n, Info: c.Info, Closer: n, follower: f}
 }
 
 type followingNode struct {
@@ -135,6 +138,12 @@ func (n *followingNode) movedAfter(ctx context.Context, err error) bool {
 	if !rejected && !listeningWantsVote {
 		return false
 	}
+	return n.vote(ctx, rejected)
+}
+
+// vote asks the sentinels for their master. If rejected is set, the master has responded but may not
+// grant, and vote reports whether the client has left it.
+func (n *followingNode) vote(ctx context.Context, rejected bool) bool {
 	if !n.voting.Begin() {
 		return false // a vote is running, or has just ended
 	}

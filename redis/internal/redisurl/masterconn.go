@@ -14,16 +14,23 @@ type masterConn struct {
 	address  string
 	epoch    int         // in which a sentinel last named the server; used only by leaveReplaced
 	left     atomic.Bool // leaveReplaced has closed it
+	scripts  atomic.Bool // a script was sent on it
 }
 
 // Read implements net.Conn.
 func (c *masterConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
+	if n > 0 && c.scripts.Load() {
+		c.follower.responders.noteRead(c.address)
+	}
 	return n, c.eofIfLeft(err)
 }
 
 // Write implements net.Conn.
 func (c *masterConn) Write(p []byte) (int, error) {
+	if !c.scripts.Load() && hasScript(p) {
+		c.scripts.Store(true)
+	}
 	n, err := c.Conn.Write(p)
 	return n, c.eofIfLeft(err)
 }

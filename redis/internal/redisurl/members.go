@@ -23,12 +23,8 @@ var errLogin = errors.New("the host rejected the credentials")
 // askMembers requests the member list over conn, which is a connection to one of the hosts of u.
 func askMembers(conn io.ReadWriter, u *storeurl.URL) (members, error) {
 	if u.Kind().Name == Sentinel {
-		r, err := exchangeAs(conn, u.Get("sentinel_username"), u.Get("sentinel_password"),
-			[]string{"SENTINEL", "MASTER", u.Path}, []string{"SENTINEL", "REPLICAS", u.Path})
-		if err != nil {
-			return nil, err
-		}
-		return watchedMembers(r[0], r[1]), nil
+		v, err := askSentinel(conn, u)
+		return v.members, err
 	}
 	user, password, err := Credentials(u)
 	if err != nil {

@@ -1,0 +1,107 @@
+package redisurl
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+const (
+	theMaster = "10.0.0.1:6379"
+	replicaA  = "10.0.0.2:6379"
+	replicaB  = "[::3]:6379"
+)
+
+var asked = time.Unix(1e9, 0)
+
+func TestASentinelConfirmsItsMasterOnlyWithAMajority(t *testing.T) {
+	near, far := peer{heard: true, silence: 4 * time.Second}, peer{heard: true, silence: 4001 * time.Millisecond}
+	view := func(peers ...peer) sentinelView {
+		return sentinelView{master: theMaster, peers: peers, listsPeers: true}
+	}
+	for _, test := range []struct {
+		name string
+		view sentinelView
+		want bool
+	}{
+		{"the only sentinel", view(), true},
+		{"two of three", view(near, far), true},
+		{"one of three", view(far, far), false},
+		{"half of four", view(near, far, far), false},
+		{"three of five", view(near, near, far, far), true},
+		{"restarted behind a partition", view(peer{}, peer{}), false},
+		{"it hides its peers", sentinelView{master: theMaster}, false},
+		{"it names another master", sentinelView{master: replicaA, listsPeers: true}, false},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			var e evidence
+			e.noteSentinel(test.view, asked)
+			if got := e.trusts(theMaster, asked); got != test.want {
+				t.Errorf("got trust: %t, want %t", got, test.want)
+			}
+		})
+	}
+}
+
+func TestReplicasConfirmTheirMasterOnlyTogether(t *testing.T) {
+	a := func(state string, lag int) string {
+		return fmt.Sprintf("role:master\r\nslave0:ip=10.0.0.2,port=6379,state=%s,offset=1,lag=%d\r\n", state, lag)
+	}
+	const b, spare = "slave1:ip=::3,port=6379,state=online,offset=1,lag=0\r\n", "slave1:ip=10.0.0.9,port=6379,state=online,offset=1,lag=0\r\n"
+	both := []string{replicaA, replicaB}
+	for _, test := range []struct {
+		name   string
+		listed []string
+		info   string
+		want   bool
+	}{
+		{"all are current", both, a("online", 2) + b, true},
+		{"one lags", both, a("online", 3) + b, false},
+		{"one is still syncing", both, a("wait_bgsave", 0) + b, false},
+		{"one is gone", both, a("online", 0), false},
+		{"another has taken its place", both, a("online", 0) + spare, false},
+		{"none is listed", nil, a("online", 0), false},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			var e evidence
+			e.noteSentinel(sentinelView{replicas: test.listed, listsReplicas: true}, asked)
+			e.noteSentinel(sentinelView{}, asked) // a refusal leaves the list as it was
+			e.noteInfo(theMaster, test.info, asked)
+			if got := e.trusts(theMaster, asked); got != test.want {
+				t.Errorf("got trust: %t, want %t", got, test.want)
+			}
+		})
+	}
+}
+
+func TestEvidenceCoversTheRequestsOfTwoSeconds(t *testing.T) {
+	var e evidence
+	view := sentinelView{master: theMaster, listsPeers: true}
+	e.noteSentinel(view, asked)
+	e.noteSentinel(view, asked.Add(-time.Minute)) // a late response
+	for after, want := range map[time.Duration]bool{-time.Minute: true, 2 * time.Second: true, 2*time.Second + 1: false} {
+		if got := e.trusts(theMaster, asked.Add(after)); got != want {
+			t.Errorf("a request %v after the confirmation: got trust: %t, want %t", after, got, want)
+		}
+	}
+}
+
+func TestAPeerThatHasNeverRepliedIsNotHeard(t *testing.T) {
+	for _, test := range []struct {
+		name, hello, replied, pinged string
+		want                         bool
+	}{
+		{"no ping is pending", "900", "0", "0", true},
+		{"a ping is pending", "900", "1003", "1", true},
+		{"since the start", "1500", "1501", "1500", false},
+		{"no time of a hello", "", "500", "0", false},
+	} {
+		var entry reply
+		for _, text := range []string{"last-hello-message", test.hello, "last-ok-ping-reply", test.replied, "last-ping-sent", test.pinged} {
+			entry.items = append(entry.items, reply{text: text})
+		}
+		if got := readPeer(entry).heard; got != test.want {
+			t.Errorf("%s: got heard: %t, want %t", test.name, got, test.want)
+		}
+	}
+}

@@ -1,0 +1,73 @@
+package redisurl
+
+import (
+	"io"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/pawlock/pawl/storeurl"
+)
+
+// A sentinelView is what one sentinel knows about the master of a URL.
+type sentinelView struct {
+	master   string // its address, or "" if the sentinel names none
+	members  members
+	replicas []string // their addresses
+	peers    []peer   // the other sentinels
+
+	listsReplicas, listsPeers bool // false if the sentinel has refused that command
+}
+
+// A peer is a sentinel, as another sentinel sees it.
+type peer struct {
+	address string
+	heard   bool          // it has responded since the other sentinel started
+	silence time.Duration // since its last hello, which carries its choice of the master
+}
+
+// askSentinel requests a sentinel's view over conn, in one round trip.
+func askSentinel(conn io.ReadWriter, u *storeurl.URL) (sentinelView, error) {
+	r, err := exchangeAs(conn, u.Get("sentinel_username"), u.Get("sentinel_password"),
+		[]string{"SENTINEL", "MASTER", u.Path},
+		[]string{"SENTINEL", "REPLICAS", u.Path},
+		[]string{"SENTINEL", "SENTINELS", u.Path},
+		[]string{"SENTINEL", "GET-MASTER-ADDR-BY-NAME", u.Path}) // last, so that it reflects the peers' hellos
+	if err != nil {
+		return sentinelView{}, err
+	}
+	master, replicas, peers, address := r[0], r[1], r[2], r[3]
+
+	v := sentinelView{members: watchedMembers(master, replicas), listsReplicas: !replicas.refused, listsPeers: !peers.refused}
+	if len(address.items) == 2 {
+		v.master = net.JoinHostPort(address.items[0].text, address.items[1].text)
+	}
+	for _, replica := range replicas.items {
+		v.replicas = append(v.replicas, addressOf(replica))
+	}
+	for _, p := range peers.items {
+		v.peers = append(v.peers, readPeer(p))
+	}
+	return v, nil
+}
+
+// readPeer parses an entry of SENTINEL SENTINELS.
+func readPeer(entry reply) peer {
+	ago := func(field string) (time.Duration, bool) {
+		ms, err := strconv.ParseInt(entry.field(field).text, 10, 64)
+		return time.Duration(ms) * time.Millisecond, err == nil
+	}
+	silence, known := ago("last-hello-message")
+
+	// A restarted sentinel dates each peer's last hello, last reply and pending ping at its own start.
+	// If the peer has really replied, the next ping was sent at least one timer tick later.
+	replied, _ := ago("last-ok-ping-reply")
+	pinged, _ := ago("last-ping-sent") // 0 if no ping is pending
+	neverReplied := pinged > 0 && replied-pinged < 20*time.Millisecond
+
+	return peer{address: addressOf(entry), heard: known && !neverReplied, silence: silence}
+}
+
+func addressOf(entry reply) string {
+	return net.JoinHostPort(entry.field("ip").text, entry.field("port").text)
+}
