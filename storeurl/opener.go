@@ -16,22 +16,17 @@ import (
 	"strings"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/warn"
 )
 
 // Open parses url and returns its backend. If url has no password, Open reads one from the
 // environment variables in the opener's PasswordVariables, and strips trailing newlines. If your
 // password really ends in a newline, call [Parse], [URL.AddPasswords] and [URL.Open] yourself.
 //
-// If url is malformed, the error wraps [driver.ErrInvalid]. If it has a probable mistake, Open logs
-// [URL.Warning] to [log/slog.Default].
+// If url is malformed, the error wraps [driver.ErrInvalid].
 func Open(url string, openers ...Opener) (driver.Backend, error) {
 	u, err := Parse(url, openers...)
 	if err != nil {
 		return nil, fmt.Errorf("%w: not a valid store URL: %w", driver.ErrInvalid, err)
-	}
-	if u.warning != "" {
-		new(warn.Once).Log(u.warning)
 	}
 	u.AddPasswords(func(variable string) (string, bool) {
 		password, ok := os.LookupEnv(variable)
@@ -84,6 +79,7 @@ type Scheme struct {
 	Several    bool   // the URL may list several hosts
 	Local      bool   // there is no server, and everything after :// is the path
 	Named      bool   // the URL has no user or hosts, and its path starts with a name, such as a bucket
+	Prefix     bool   // the path is put before each key as it is, so it must not end in a letter or digit
 	Form, Help string // the URL's syntax and a description, for help texts
 }
 

@@ -29,8 +29,8 @@ type URL struct {
 	// each of the Nodes.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
-	opener  Opener
-	warning string
+	opener Opener
+	stored bool // it comes from ParseStored
 }
 
 // Open returns the backend for u. The backend connects lazily, so an unreachable server causes an
@@ -42,11 +42,6 @@ func (u *URL) Open() (driver.Backend, error) {
 	}
 	return u.opener.Open(u)
 }
-
-// Warning describes a probable mistake that [Parse] has accepted, such as a second ? in place of an &.
-// It returns "" if there is none. The text quotes no value from the URL. The function [Open] logs it,
-// but [URL.Open] leaves that to you.
-func (u *URL) Warning() string { return u.warning }
 
 // Kind returns the description of the URL's scheme.
 func (u *URL) Kind() Scheme {
@@ -131,7 +126,7 @@ func (u URL) String() string {
 		_, j := u.opener.parameter(b[0])
 		return i - j
 	})
-	path := u.RawPath
+	path := u.escapedPath()
 	if rest, ok := strings.CutPrefix(path, "/"); ok {
 		path = "/" + u.escapeLateHosts(rest, "")
 	}

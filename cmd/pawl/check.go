@@ -81,10 +81,8 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 	// so switch to the run's store unless --url is given. If the two stores are the same, keep the
 	// configured URL, because the URL that the run exports has no password.
 	backend := one.Backend
-	if !p.wasTyped("url") && storeName(p.urls) != backend {
-		if _, err := open.Parse(backend); err == nil {
-			p.useStoreOfLock(backend)
-		}
+	if url, ok := open.Stored(backend); ok && !p.wasTyped("url") && storeName(p.urls) != url {
+		p.useStoreOfLock(url)
 	}
 	s, err := p.readStore()
 	return handles{{URL: backend, Key: key, ID: one.Holder, Grant: one.Fence, Token: one.Fence}}, s, err

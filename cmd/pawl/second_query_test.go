@@ -1,11 +1,12 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
 
-func TestASecondQueryIsWarnedOfOnce(t *testing.T) {
+func TestASecondQueryIsRefused(t *testing.T) {
 	for urls, want := range map[string]int{
 		"redis://h?family=0?quarantine=60s":                         1,
 		"redis://u:SECRET@h?prefix=a/?ssl=true":                     1,
@@ -35,18 +36,9 @@ func TestASecondQueryIsWarnedOfOnce(t *testing.T) {
 	} {
 		var said strings.Builder
 		_, err := (&program{err: &said, quiet: true}).parseStore(strings.Split(urls, "|"), "--url")
-		if got := said.String(); err != nil || strings.Count(got, "second ?") != want || strings.Contains(got, "SECRET") {
-			t.Errorf("%s: got %q and %v, want %d warnings and no secret", urls, got, err, want)
+		got := fmt.Sprint(err, said.String())
+		if (err != nil) != (want == 1) || strings.Count(got, "second ?") != want || strings.Contains(got, "SECRET") {
+			t.Errorf("%s: got %q, want %d refusals and no secret", urls, got, want)
 		}
-	}
-}
-
-// The Python and Node packages pass on what their server has printed before it listens.
-func TestAPrivateServerWarnsOfASecondQueryOnce(t *testing.T) {
-	t.Parallel()
-	_, url := startRedis(t)
-	server := startPawl(t, url+"?family=0?prefix=a/", "serve", "--private")
-	if code := server.wait().ExitStatus(); code != exitOK || strings.Count(server.stderr.String(), "second ?") != 1 {
-		t.Errorf("got exit code %d and %q, want 0 and one warning", code, server.stderr)
 	}
 }

@@ -8,20 +8,19 @@ import (
 	"testing"
 )
 
-// A trailing slash is part of etcd's key prefix, so a reader who copies one URL with it and another
-// without it gets two locks. cli.md repeats the help, which is therefore checked too.
+// pawl refuses an etcd prefix that ends in a letter or digit. cli.md repeats the help, which is therefore
+// checked too.
 func TestEveryEtcdPrefixInTheDocumentsEndsWithASlash(t *testing.T) {
-	const warning = "`etcd://host/app` and `etcd://host/app/` don't exclude each other"
 	withPrefix := regexp.MustCompile("etcds?://[^/\\s`]+/[\\w/-]*")
 
 	repo := clone(t)
 	found := 0
 	err := filepath.WalkDir(repo, func(name string, _ os.DirEntry, err error) error {
-		if err != nil || filepath.Ext(name) != ".md" {
+		if err != nil || filepath.Ext(name) != ".md" || filepath.Base(name) == "CHANGELOG.md" { // its upgrade steps show refused URLs
 			return err
 		}
 
-		text := strings.ReplaceAll(read(t, "", name), warning, "")
+		text := read(t, "", name)
 		for _, url := range withPrefix.FindAllString(text, -1) {
 			found++
 			if !strings.HasSuffix(url, "/") {

@@ -59,7 +59,8 @@ func TestHostsAfterThePathAreRefusedWithTheRightSpelling(t *testing.T) {
 		if strings.TrimSuffix(got, ";") != right || strings.Contains(err.Error(), "MARKER") {
 			t.Errorf("Parse(%q): got %q, want the advice to write %s, and no password", raw, err, right)
 		}
-		if _, err := open.Parse(right); err != nil {
+		// The user must still choose between two forms of an etcd prefix without a separator.
+		if _, err := open.Parse(right); err != nil && !strings.Contains(err.Error(), "needs a separator") {
 			t.Errorf("Parse(%q): got %v for the right spelling, want no error", right, err)
 		}
 	}
@@ -88,12 +89,12 @@ func TestARefusedURLSaysWhatToChange(t *testing.T) {
 
 func TestANameWithACommaKeepsItsMeaning(t *testing.T) {
 	for _, test := range []struct{ raw, name, text string }{
-		{"etcd://a/red,green", "red,green", "etcd://a:2379/red,green"},
-		{"etcd://a,b/red,green/blue", "red,green/blue", "etcd://a:2379,b:2379/red,green/blue"},
+		{"etcd://a/red,green/", "red,green/", "etcd://a:2379/red,green/"},
+		{"etcd://a,b/red,green/blue/", "red,green/blue/", "etcd://a:2379,b:2379/red,green/blue/"},
 		{"etcd://a/env=prod,team=x/", "env=prod,team=x/", "etcd://a:2379/env=prod,team=x/"},
-		{"etcd://a/v1,v2,shard:7", "v1,v2,shard:7", "etcd://a:2379/v1,v2,shard:7"},
-		{"etcd://10.0.0.1/1,2,3", "1,2,3", "etcd://10.0.0.1:2379/1,2,3"},
-		{"etcd://10.0.0.1/v,0.1", "v,0.1", "etcd://10.0.0.1:2379/v,0.1"},
+		{"etcd://a/v1,v2,shard:7/", "v1,v2,shard:7/", "etcd://a:2379/v1,v2,shard:7/"},
+		{"etcd://10.0.0.1/1,2,3/", "1,2,3/", "etcd://10.0.0.1:2379/1,2,3/"},
+		{"etcd://10.0.0.1/v,0.1/", "v,0.1/", "etcd://10.0.0.1:2379/v,0.1/"},
 		{"etcd://a/app,", "app,", "etcd://a:2379/app,"},
 		{"zk://a/x,y/z", "/x,y/z", "zk://a:2181/x,y/z"},
 		{"postgres://a/x,y?search_path=a,b", "x,y", "postgres://a:5432/x,y?search_path=a,b"},
@@ -101,7 +102,7 @@ func TestANameWithACommaKeepsItsMeaning(t *testing.T) {
 		{"redis://a?prefix=x,y:", "x,y:", "redis://a:6379/0?prefix=x,y:"},
 		{"redis://a?password=x,b:6379", "", "redis://a:6379/0"},
 		// Percent-encoding can express any name, and the canonical URL parses to the same name.
-		{"etcd://a/app%2Cb/app", "app,b/app", "etcd://a:2379/app%2Cb/app"},
+		{"etcd://a/app%2Cb/app/", "app,b/app/", "etcd://a:2379/app%2Cb/app/"},
 		{"zk://a/app%3Bb:2181", "/app;b:2181", "zk://a:2181/app%3Bb:2181"},
 		{"redis://a?prefix=x%2Cb:6379", "x,b:6379", "redis://a:6379/0?prefix=x%2Cb:6379"},
 	} {
@@ -117,9 +118,9 @@ func TestANameWithACommaKeepsItsMeaning(t *testing.T) {
 }
 
 func TestSeveralURLsOfOneClusterGetTheRightSpelling(t *testing.T) {
-	a, _ := open.Parse("etcd://u:MARKER@a/app")
-	b, _ := open.Parse("etcd://u:MARKER@b/app")
-	if _, err := storeurl.Join([]*storeurl.URL{a, b}); err == nil || !strings.HasSuffix(err.Error(), "give one URL, etcd://a:2379,b:2379/app") {
+	a, _ := open.Parse("etcd://u:MARKER@a/app/")
+	b, _ := open.Parse("etcd://u:MARKER@b/app/")
+	if _, err := storeurl.Join([]*storeurl.URL{a, b}); err == nil || !strings.HasSuffix(err.Error(), "give one URL, etcd://a:2379,b:2379/app/") {
 		t.Errorf("got %v, want the spelling as one URL", err)
 	}
 }

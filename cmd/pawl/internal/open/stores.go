@@ -39,11 +39,27 @@ func Parse(raw string) (*storeurl.URL, error) {
 	if raw == Local {
 		return Default()
 	}
-	var openers []storeurl.Opener
-	for _, s := range Stores() {
-		openers = append(openers, s.Opener)
+	return storeurl.Parse(raw, openers()...)
+}
+
+// Stored returns a URL that any release of pawl has written, as in a handle, in a form that [Parse]
+// accepts. It reports false if raw is no URL.
+func Stored(raw string) (string, bool) {
+	u, err := storeurl.ParseStored(raw, openers()...)
+	if err != nil {
+		return "", false
 	}
-	return storeurl.Parse(raw, openers...)
+	if _, err := Parse(raw); err == nil {
+		return raw, true
+	}
+	return u.String(), true
+}
+
+func openers() (all []storeurl.Opener) {
+	for _, s := range Stores() {
+		all = append(all, s.Opener)
+	}
+	return all
 }
 
 // StoreOf returns the kind of store that u names. The URL must come from [Parse].

@@ -55,5 +55,5 @@ func Default() (*storeurl.URL, error) {
 	if err != nil {
 		return nil, err
 	}
-	return storeurl.Parse("file://"+percent.Encode(dir, "%"), opener())
+	return storeurl.Parse("file://"+percent.Encode(dir, "%?"), opener())
 }

@@ -1,0 +1,35 @@
+package open_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+)
+
+func TestAMisreadURLIsRefusedUnlessPawlHasStoredIt(t *testing.T) {
+	for _, test := range []struct{ url, advice, path, prefix string }{
+		{"etcd://h/app", "write /app/. To keep today's locks, write /ap%70.", "app", ""},
+		{"etcds://u:p?w@h/v1?insecure=true", "write /v1/. To keep today's locks, write /v%31.", "v1", ""},
+		{"etcd://h/café", "write /caf%C3%A9/. To keep today's locks, write /caf%C3%A9.", "café", ""},
+		{"redis://h?prefix=a/?db=1", "write it as %3F", "", "a/?db=1"},
+		{"redis://h?prefix=app: #production", "write the # as %23", "", "app: #production"},
+	} {
+		if _, err := open.Parse(test.url); err == nil || !strings.Contains(err.Error(), test.advice) {
+			t.Errorf("%s: got %v, want the advice %q", test.url, err, test.advice)
+		}
+		escaped, _ := open.Stored(test.url)
+		u, err := open.Parse(escaped)
+		if err != nil || !strings.HasSuffix(u.Path, test.path) || u.Get("prefix") != test.prefix || u.String() != escaped {
+			t.Errorf("%s: got %q and %v, want a URL with the same path and prefix", test.url, escaped, err)
+		}
+	}
+}
+
+func TestAnEtcdPrefixMayEndInAnySeparator(t *testing.T) {
+	for _, url := range []string{"etcd://h", "etcd://h/", "etcd://h/app/", "etcd://h/locks:", "etcd://h/app-", "etcd://h/ap%70", "etcd://u:a #b@h/app/"} {
+		if _, err := open.Parse(url); err != nil {
+			t.Errorf("%s: %v", url, err)
+		}
+	}
+}
