@@ -75,7 +75,7 @@ func TestVariableNamesIgnoreCase(t *testing.T) {
 func TestOnceRunsOncePerPeriod(t *testing.T) {
 	t.Parallel()
 	a := newAccount(t)
-	a.pawl("once --every 1h job", childArgs("exit", "75")...).exits(75) // gives the period back
+	a.pawl("once --every 1h --retry-on 75 job", childArgs("exit", "75")...).exits(75) // gives the period back
 	a.pawl("once --every 1h job", childArgs("args", "ran")...).printsArgs("ran")
 	a.pawl("once --every 1h job", childArgs("exit", "9")...).exits(75)
 }
