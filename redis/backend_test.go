@@ -20,8 +20,9 @@ func mutex() driver.Claim {
 	return driver.Claim{Key: "k", ID: driver.NewIdentity("me").Next(), Weight: 1, Capacity: 1, TTL: time.Minute}
 }
 
+// newBackend returns a backend without a roll, so that n gets only the requests of the test.
 func newBackend(t *testing.T, n *fakeNode) driver.Backend {
-	b, err := redis.New(n, nil)
+	b, err := redis.New(n, &redis.Options{NoQuarantine: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -75,7 +75,7 @@ func newDurable(t *testing.T, c *fakeConn, d redis.Durability) driver.Backend {
 			return nil, io.EOF
 		},
 	}
-	b, err := redis.New(n, &redis.Options{Durability: d})
+	b, err := redis.New(n, &redis.Options{Durability: d, NoQuarantine: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -251,7 +251,7 @@ func TestAnAcquireIsRefusedIfNoConnectionCanBePinned(t *testing.T) {
 		{"unsupported", fmt.Errorf("%w: no such thing", driver.ErrUnsupported), driver.ErrUnsupported},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			b, err := redis.New(&fakeNode{pin: func() (redis.Conn, error) { return nil, test.err }}, &redis.Options{Durability: redis.Durability{Replicas: 1}})
+			b, err := redis.New(&fakeNode{pin: func() (redis.Conn, error) { return nil, test.err }}, &redis.Options{NoQuarantine: true, Durability: redis.Durability{Replicas: 1}})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -32,6 +32,10 @@ type Node interface {
 	// if the node is not a cluster.
 	Home(ctx context.Context, name string) (string, error)
 
+	// ReloadSlots makes the library reload that slot map in the background. It does nothing if the
+	// node is not a cluster.
+	ReloadSlots()
+
 	// Subscribe opens a connection that is subscribed to channel. In a cluster it connects to the
 	// server named by home, a result of Home, and fails if the channel has moved to another server.
 	Subscribe(ctx context.Context, home, channel string) (Subscription, error)

@@ -65,26 +65,33 @@ func (b *backend) refusesKeys(ctx context.Context, on Evaluator, k keys, err err
 	return failure.Code(again) == failure.Code(err)
 }
 
-// counter returns the name of the slot counter for lock. The name has three properties:
-//   - It has the form of a fence key, so that an ACL for the prefix covers it.
-//   - It contains an unescaped "%", so that it can't collide with the fence key of a real lock.
-//   - It hashes to the same slot as lock, through a four-letter suffix that is computed here.
+// counter returns the name of the slot counter for lock. It has the form of a fence key, so that an
+// ACL for the prefix covers it.
 func (n names) counter(lock string) string {
-	if start, end, ok := hashTag(lock); ok && end < len(n.prefix) {
-		return derived + "fence:" + n.prefix + "%"
-	} else if ok {
+	if start, end, ok := hashTag(lock); ok {
 		lock = lock[start:end]
+	}
+	return n.inSlot("fence:", crc16(0, lock))
+}
+
+// inSlot returns the name of a key that belongs to no lock. The name has two properties:
+//   - It contains an unescaped "%", so that it can't collide with a key of a real lock.
+//   - It hashes to slot, through a four-letter suffix that is computed here. If the prefix has a hash
+//     tag, it hashes to the slot of all locks instead.
+func (n names) inSlot(kind string, slot uint16) string {
+	if n.oneSlot() {
+		return derived + kind + n.prefix + "%"
 	}
 	// CRC16 is linear, so for each bit of the slot there is a fixed XOR mask on the suffix that
 	// flips only that bit. Each mask covers the low four bits of the four letters.
 	flips := [...]uint16{0x1afa, 0x06ed, 0x277b, 0x110c, 0x2a91, 0x39c0, 0x1f63, 0x277f, 0x1104, 0x2208, 0x1bea, 0x04cd, 0x233b, 0x198c}
-	wrong := crc16(0, lock) ^ crc16(crc16(0, n.prefix), "%@@@@")
+	wrong := slot ^ crc16(crc16(0, n.prefix), "%@@@@")
 	var x uint16
 	for bit, flip := range flips {
 		x ^= flip * (wrong >> bit & 1)
 	}
 	letters := [...]byte{'@' | byte(x>>12), '@' | byte(x>>8&15), '@' | byte(x>>4&15), '@' | byte(x&15)}
-	return derived + "fence:{" + n.prefix + "%" + string(letters[:]) + "}"
+	return derived + kind + "{" + n.prefix + "%" + string(letters[:]) + "}"
 }
 
 // crc16 updates sum with s, using Redis Cluster's CRC16. The lowest 14 bits are the hash slot.

@@ -20,7 +20,7 @@ func TestRenamedKeysGetOnlyOneWarning(t *testing.T) {
 				return []any{time.Now().UnixMicro(), []any{"app:" + keys[0]}}, nil
 			}
 			return []any{int64(1), time.Now().UnixMicro(), int64(7), int64(1)}, nil
-		}}, nil)
+		}}, &redis.Options{NoQuarantine: true})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -111,13 +111,13 @@ func (w *walk) check(request string, c sizedClaim, reply []any, want outcome) {
 // acquire runs acquire.lua, and also take.lua if a client could use it.
 func (w *walk) acquire(c sizedClaim, mode int, deadline time.Time) []any {
 	ttl, flags, block := specTTL.Milliseconds(), pick(w.random, 0, modeRaiseCounter), pick(w.random, 1, 16, 17, 1000)
-	keys, args := lockKeys+"counter", []any{c.id, ttl, c.weight, c.capacity, deadline.UnixMicro(), mode + flags, block, 0, "channel", "label"}
+	keys, args := lockKeys+"counter", []any{c.id, ttl, c.weight, c.capacity, deadline.UnixMicro(), mode + flags, block, 0, "channel", "label", ""}
 	if w.quarantine {
 		keys, args = lockKeys+"node counter", append(args, ttl, 0, "")
 	}
 	var fast *fastResult
 	if c.weight == c.capacity && mode != modeDowngrade && !w.quarantine {
-		fast = w.runFastPath("take", "lock claims fence counter", c.id, ttl, deadline.UnixMicro(), flags, 0, block)
+		fast = w.runFastPath("take", "lock claims fence counter", c.id, ttl, deadline.UnixMicro(), "", flags, 0, block)
 	}
 	reply := w.run("acquire", keys, args...)
 	if reply[0] != int64(succeeded) {

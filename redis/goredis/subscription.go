@@ -80,7 +80,7 @@ func (s *subscription) Receive(ctx context.Context) (redis.Message, error) {
 			m := redis.Message{Channel: v.Channel, Confirmed: v.Kind == "subscribe" || v.Kind == "ssubscribe"}
 			m.Ended = !m.Confirmed
 			if m.Ended {
-				s.node.reload()
+				s.node.ReloadSlots()
 			}
 			return m, nil
 		case *goredis.Message:

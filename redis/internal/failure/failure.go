@@ -85,7 +85,8 @@ func answered(what string, err error) error {
 	switch Code(err) {
 	case "NOPERM":
 		return fmt.Errorf("%w: %w: %w%s", driver.ErrRefused, fs.ErrPermission, err, aclAdvice(err))
-	case "NOAUTH", "WRONGPASS":
+	case "NOAUTH", "WRONGPASS",
+		"NOINFO": // from greet.lua
 		return fmt.Errorf("%w: %w: %w", driver.ErrRefused, fs.ErrPermission, err)
 	case "READONLY", "MASTERDOWN":
 		return fmt.Errorf("%w: the server is a replica: connect to its master (%w)", driver.ErrRefused, err)

@@ -1,0 +1,29 @@
+-- The variable tickets names the masters with which the client has checked in: see greet.lua. Any
+-- other server may have lost locks that are still in use. Only a script can tell which server runs it,
+-- because a proxy or a client library may reconnect unnoticed.
+--
+-- INFO adds a fifth to the cost of a lock. A ticket that begins with "pawl.stamp:" is therefore also
+-- the name of a key, which says that this process has matched it in the last 10 ms. That stamp goes
+-- to no replica and no append-only file, and expires before another process could load a snapshot.
+-- It is not in KEYS, because it belongs to the process and to no slot.
+--
+-- Sets:
+--   - stranger  this server's ID, if no ticket has it
+
+local stamped = string.byte(tickets) == 112 -- the letter p
+if not (stamped and redis.pcall('EXISTS', tickets) == 1) then
+  local info = redis.call('INFO', 'replication')
+  local _, at = string.find(info, 'master_replid:', 1, true) -- much faster than a pattern
+  if not at then
+    info = redis.call('INFO', 'server')
+    _, at = string.find(info, 'run_id:', 1, true)
+  end
+  local own = at and string.sub(info, at + 1, at + 16) or 'none'
+  if not string.find(tickets, own, 1, true) then
+    stranger = own
+  elseif stamped then
+    redis.set_repl(redis.REPL_NONE)
+    redis.pcall('SET', tickets, '', 'PX', '10')
+    redis.set_repl(redis.REPL_ALL)
+  end
+end
