@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/retry"
 )
 
@@ -39,7 +40,7 @@ func withinWaitLimit[T any](ctx context.Context, c *Client, patient bool, acquir
 	for {
 		limited, cancel := context.WithTimeout(ctx, c.opts.Wait)
 		held, err := acquire(limited)
-		timedOut := limited.Err() != nil && ctx.Err() == nil
+		timedOut := limited.Err() != nil && driver.Late(ctx) == nil
 		cancel()
 		if !timedOut || !retry.OutwaitsPause(err, time.Since(began), patient) {
 			return held, err

@@ -1,0 +1,152 @@
+package roll
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+const s = time.Second
+
+func grant(l *Ledger, id string, ttl, sent, answered time.Duration) bool {
+	return l.Granted(l.Send(id, sent), Claim{ID: id, Token: 7, TTL: ttl}, answered)
+}
+
+func ids(claims []Claim) (all []string) {
+	for _, c := range claims {
+		all = append(all, c.ID)
+	}
+	slices.Sort(all)
+	return all
+}
+
+func TestABeatVouchesOnlyForWhatWasAnsweredBeforeIt(t *testing.T) {
+	var l Ledger
+	grant(&l, "before", 30*s, 1*s, 2*s)
+	grant(&l, "in flight", 30*s, 2*s, 4*s)
+	grant(&l, "after", 30*s, 4*s, 5*s)
+	grant(&l, "expired", 1*s, 4*s, 4*s)
+	l.Queued(l.Send("waiter", 4*s), Claim{ID: "waiter", TTL: 30 * s})
+	if got, want := ids(l.Doubt(3*s, 6*s)), []string{"after", "in flight"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestAnOvertakenRenewalIsDoubtedToo(t *testing.T) {
+	var l Ledger
+	grant(&l, "a", 30*s, 0, 0)
+	slow := l.Send("a", 1*s)
+	grant(&l, "a", 30*s, 2*s, 2*s)
+	l.Granted(slow, Claim{ID: "a", Token: 7, TTL: 30 * s}, 4*s)
+	if got := l.Doubt(3*s, 5*s); len(got) != 1 || got[0].Expires() != 32*s {
+		t.Errorf("got %+v, want one lease until 32s", got)
+	}
+}
+
+func TestASuccessThatTheCheckInHasMissedDoesNotCount(t *testing.T) {
+	var l Ledger
+	request := l.Send("a", 0)
+	l.Doubt(0, 1*s)
+	if l.Granted(request, Claim{ID: "a", Token: 7, TTL: 30 * s}, 2*s) || !grant(&l, "a", 30*s, 2*s, 2*s) {
+		t.Errorf("want the first answer rejected, and that of its repetition accepted")
+	}
+}
+
+func TestARenewalDoesNotReviveAReleasedLease(t *testing.T) {
+	var l Ledger
+	grant(&l, "a", 30*s, 0, 0)
+	request := l.Send("a", 1*s)
+	l.Forget("a", 2*s)
+	if !l.Granted(request, Claim{ID: "a", Token: 7, TTL: 30 * s}, 3*s) || l.InUse(3*s) {
+		t.Errorf("want the answer accepted, and the ledger empty")
+	}
+}
+
+func TestALossIsReportedUntilALaterBeat(t *testing.T) {
+	var l Ledger
+	grant(&l, "a", 30*s, 0, 0)
+	l.Lost(l.Send("a", 2*s), 2*s)
+	if before, after := l.LostSince(1*s), l.LostSince(3*s); before != 30*s || after != 0 {
+		t.Errorf("got %v and %v, want 30s and 0", before, after)
+	}
+	grant(&l, "expired", 1*s, 4*s, 4*s)
+	l.Lost(l.Send("expired", 6*s), 6*s)
+	if got := l.LostSince(5 * s); got != 0 {
+		t.Errorf("a lease that had expired anyway: got %v, want 0", got)
+	}
+}
+
+func TestAMasterMustKeepALeaseAsLongAsItsHolderReliesOnIt(t *testing.T) {
+	c := Claim{TTL: 30 * s, Sent: 10 * s}
+	for left, want := range map[time.Duration]bool{0: false, 19 * s: false, 19700 * time.Millisecond: true, 25 * s: true} {
+		if got := c.Keeps(left, 20*s); got != want {
+			t.Errorf("%v left of 20s: got %v, want %v", left, got, want)
+		}
+	}
+}
+
+func TestAnUnrenewedLongLeaseDoesNotKeepTheClientBusy(t *testing.T) {
+	var l Ledger
+	grant(&l, "week", 7*24*time.Hour, 0, 0)
+	if !l.InUse(59*s) || l.InUse(60*s) || len(l.Current(60*s)) != 0 || l.Has("week") {
+		t.Errorf("want the lease kept for a minute, and then pruned")
+	}
+}
+
+func TestAnnouncements(t *testing.T) {
+	for ttl, want := range map[time.Duration]time.Duration{2 * s: 30 * s, 45 * s: 45 * s, 60 * s: 60 * s, 61 * s: 30 * s, 24 * time.Hour: 30 * s} {
+		if got := Announcement(ttl, Pace); got != want {
+			t.Errorf("TTL %v: got %v, want %v", ttl, got, want)
+		}
+	}
+}
+
+func checkedIn(p Pause) *Member {
+	m := new(Member)
+	m.Join("me")
+	m.CheckedIn(CheckIn{Master: "1d:2", Seen: 100, Announced: 30 * s, Pause: p})
+	return m
+}
+
+func TestWhenATicketCounts(t *testing.T) {
+	for _, test := range []struct {
+		name     string
+		change   func(*Member)
+		ttl, now time.Duration
+		want     bool
+	}{
+		{"fresh", func(*Member) {}, 30 * s, 4 * s, true},
+		{"too old", func(*Member) {}, 30 * s, 5 * s, false},
+		{"renewed by a beat", func(m *Member) { m.Beaten(101, 4*s) }, 30 * s, 8 * s, true},
+		{"a beat has had no response", func(m *Member) { m.Beaten(-1, 4*s) }, 30 * s, 5 * s, false},
+		{"a beat was rejected", func(m *Member) { m.Beaten(0, 1*s) }, 30 * s, 1 * s, false},
+		{"a longer lease than announced", func(*Member) {}, 31 * s, 1 * s, false},
+		{"signing off", (*Member).Leave, 30 * s, 1 * s, false},
+		{"looking for leases", (*Member).Suspend, 30 * s, 1 * s, false},
+		{"a pause whose end nobody has confirmed", func(m *Member) { m.Pause = Pause{1 * s, 1 * s, "grace"} }, 30 * s, 2 * s, false},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			m := checkedIn(Pause{})
+			test.change(m)
+			if got := m.Admits(test.ttl, test.now); got != test.want {
+				t.Errorf("got %v, want %v", got, test.want)
+			}
+		})
+	}
+}
+
+func TestAnIdleClientStaysUntilThePauseIsOver(t *testing.T) {
+	m := checkedIn(Pause{31 * s, 31 * s, "lost"})
+	if !m.Stays(Linger, 30*s) || m.Stays(Linger, 31*s) || !m.Stays(Linger-1, 31*s) {
+		t.Errorf("want it to stay during the pause, and afterwards while it lingers")
+	}
+}
+
+func TestASignOffForgetsTheMaster(t *testing.T) {
+	m := checkedIn(Pause{})
+	m.Leave()
+	m.CheckedIn(CheckIn{Master: "1d:2", Seen: 200})
+	if m.Active() || m.Master != "" {
+		t.Errorf("got %+v, want the zero value", m)
+	}
+}
