@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	beatRetry = 100 * time.Millisecond // after an error: a restarted server must hear of a loss within its grace
+	beatRetry = 250 * time.Millisecond // after an error: a restarted server must hear of a loss within its grace
 
 	// beatTimeout is long, because a request that times out closes its connection, and new TLS handshakes
 	// prolong a stall. See knock.go for connections that are dead.

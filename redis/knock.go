@@ -24,8 +24,9 @@ import (
 var errAbandoned = errors.New("the request got no response")
 
 const (
-	knockTimeout = 4 * time.Second  // below the libraries' read timeouts, after which they would dial again
-	stalledRest  = 10 * time.Second // between two knocks at a server that accepts connections, but does not respond
+	knockTimeout = 4 * time.Second        // below the libraries' read timeouts, after which they would dial again
+	knockLead    = 100 * time.Millisecond // how much sooner than the pending request a knock must have its response
+	stalledRest  = 10 * time.Second       // between two knocks at a server that accepts connections, but does not respond
 )
 
 // patientAsker returns an asker for the beats of s, which waits for a stalled server but not for a dead
@@ -36,11 +37,8 @@ func (a *attendance) patientAsker(s *seat) asker {
 	a.mu.Unlock()
 
 	return func(ctx context.Context, sc *script, k keys, args ...any) (any, error) {
-		request, cancel := context.WithTimeout(ctx, beatTimeout)
+		request, cancel := context.WithTimeout(overdue.ForBeat(ctx, poolIsSuspect), beatTimeout)
 		defer cancel()
-		if !poolIsSuspect {
-			request = overdue.Exempt(request) // that check would open a connection too
-		}
 		type result struct {
 			answer any
 			err    error
@@ -123,7 +121,7 @@ func (k *knocker) knock(ctx context.Context, node Node, channel string, reachabl
 		k.rest(2 * roll.Beat) // CLIENT PAUSE lets knocks pass, but no beats
 		select {
 		case <-ctx.Done(): // a server that has recovered from a stall responds to both
-		case <-time.After(beatRetry):
+		case <-time.After(knockLead):
 			select {
 			case reachable <- struct{}{}:
 			default:
