@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -116,7 +117,8 @@ func (a *attendance) greetForCaller(ctx context.Context, s *seat, k keys) error 
 	err := a.greet(ctx, g)
 
 	// A proxy or a cluster may reject keys in two slots, and an ACL either kind of key.
-	if g.rights != (keys{}) && failure.Code(err) != "" {
+	rejectsKeys := slices.Contains([]string{"CROSSSLOT", "MOVED", "NOPERM"}, failure.Code(err)) || failure.Unexplained(err)
+	if g.rights != (keys{}) && rejectsKeys {
 		if _, err := a.b.learnClock(ctx, k); err != nil {
 			return err
 		}
@@ -145,7 +147,7 @@ func (a *attendance) greet(ctx context.Context, g *greeting) error {
 	for range maxRepeats {
 		r, in, err := a.sendGreeting(ctx, g)
 		if deniedAtOnce(err) && strings.Contains(err.Error(), "key") {
-			return fmt.Errorf("the quarantine needs the keys %s and %s: allow ~pawl.*, or accept that two can hold a lock, with ?quarantine=off: %w",
+			return fmt.Errorf("the quarantine needs the keys %s and %s: run ACL SETUSER name ~pawl.master:* ~pawl.roll:*; or accept that two can hold a lock, with ?quarantine=off: %w",
 				g.seat.keys.master, g.seat.keys.roll, err)
 		}
 		if err != nil {

@@ -63,6 +63,7 @@ func TestCheckCoversEveryMaster(t *testing.T) {
 			wantFault(t, "an unused master has evicted keys", rdb, tagged, "")
 		}
 		master.Do("CONFIG", "RESETSTAT")
+		master.Do("FLUSHALL") // or it would count as new, and have a grace
 	}
 }
 

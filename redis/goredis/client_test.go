@@ -9,6 +9,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
@@ -33,6 +34,17 @@ func newClient(t testing.TB, addr string, options ...func(*goredis.Options)) *cl
 		c.Close()
 		rdb.Close()
 	})
+	return c
+}
+
+// withoutRoll replaces the backend of c by one without a quarantine, which sends only the test's requests.
+func (c *client) withoutRoll(t testing.TB) *client {
+	c.Close()
+	b, err := redis.New(adapter.NewNode(c.rdb), &redis.Options{NoQuarantine: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Backend = b
 	return c
 }
 

@@ -252,7 +252,8 @@ func TestAClusterFailsOverUnderAHolderAndAWaiter(t *testing.T) {
 
 	master := cluster.Master("lock:k")
 	replica := cluster.Replica(master)
-	polltest.Until(t, "the replica has the lock", func() bool { v, _ := replica.Try("DBSIZE"); return v == int64(4) })
+	polltest.Until(t, "the replica has the lock", func() bool { v, _ := replica.Try("DBSIZE"); return v == int64(6) }) // with the marker and the roll
+	replica.SkipPauses()                                                                                               // it may lack the last beat
 	master.Kill()
 	cluster.Promote(replica, "TAKEOVER") // by hand, because automatic failover would also treat slow nodes as dead
 	before := lease.Deadline()

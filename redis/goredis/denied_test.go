@@ -33,7 +33,7 @@ func TestAnAbortedScriptLeavesNoKeyWithoutATTL(t *testing.T) {
 	asUser("+get") // changes nothing, because the rule already allows GET
 	denied := newClient(t, s.Addr, func(o *goredis.Options) {
 		o.Username, o.Password, o.DisableIdentity = "locker", "secret", true
-	})
+	}).withoutRoll(t)
 	mutex := full.mutex
 	share := func(weight int) driver.Claim {
 		m := full.mutex("k")

@@ -95,6 +95,7 @@ func TestAServerThatIsNotThereRefuses(t *testing.T) {
 		t.Errorf("Acquire: got %v, want ErrRefused", err)
 	}
 	s.Start()
+	s.Do("FLUSHALL") // skips the grace
 	c.release(t, c.must(t, c.mutex("k")))
 	c.rdb.Close()
 	if _, err := c.Acquire(t.Context(), c.mutex("k")); !errors.Is(err, driver.ErrClosed) || !errors.Is(err, goredis.ErrClosed) {

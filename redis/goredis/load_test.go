@@ -47,7 +47,7 @@ func TestACallCostsTheSameWithTenAndTenThousandWaiting(t *testing.T) {
 	t.Parallel()
 	testserver.Needs(t, testserver.NoRaceDetector)
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	c := newClient(t, s.Addr, func(o *goredis.Options) { o.ReadTimeout = patience })
+	c := newClient(t, s.Addr, func(o *goredis.Options) { o.ReadTimeout = patience }).withoutRoll(t)
 	c.release(t, c.must(t, c.mutex("warm")))
 	measure := func(waiters int) map[string]int {
 		key := fmt.Sprint("k", waiters)

@@ -138,7 +138,7 @@ func TestReleasesThatAreRepeatedTogetherAreNoLoss(t *testing.T) {
 
 func TestAUserWhoMayNotWriteReceiptsReleases(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{
-		Args: strings.Fields("--user u on >p +@all &* ~lock:* ~pawl.line:* ~pawl.shares:* ~pawl.claims:* ~pawl.fence:*"),
+		Args: strings.Fields("--user u on >p +@all &* ~lock:* ~pawl.line:* ~pawl.shares:* ~pawl.claims:* ~pawl.fence:* ~pawl.master:* ~pawl.roll:*"),
 	})
 	c := newClient(t, s.Addr, func(o *goredis.Options) { o.Username, o.Password = "u", "p" })
 	for range 2 {

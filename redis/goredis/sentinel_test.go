@@ -77,14 +77,14 @@ func TestAFailoverThatLosesALockTellsItsHolder(t *testing.T) {
 	polltest.Until(t, "the failover begins", func() bool { _, err := s.Sentinels[0].Try("SENTINEL", "FAILOVER", s.Name); return err == nil })
 	promoted := s.Master(master)
 
+	err = <-lost // reported by the next renewal; an expired TTL would give a different reason
+	if le, ok := errors.AsType[*pawl.LostError](err); !ok || le.Reason != driver.Deleted {
+		t.Errorf("what the old holder is told: got %v, want that the lock was deleted, before a rival has it", err)
+	}
+	promoted.SkipPauses()
 	a := granted(t, waiting)
 	if a.claim.Grant.Token <= lease.Token().Number {
 		t.Errorf("token after the failover: got %d, want more than %d of the one that was lost", a.claim.Grant.Token, lease.Token().Number)
-	}
-	err = <-lost // reported by the next renewal; an expired TTL would give a different reason
-	var le *pawl.LostError
-	if !errors.As(err, &le) || le.Reason != driver.Stolen && le.Reason != driver.Deleted {
-		t.Errorf("what the old holder is told: got %v, want that the lock is lost: stolen, or deleted", err)
 	}
 	// Wake-ups must come from the new master too.
 	third := other.wait(t, other.mutex("k"))
@@ -127,7 +127,8 @@ func TestAServerThatIsNoMasterAnyMoreRefuses(t *testing.T) {
 	if _, err := c.Renew(t.Context(), held); !errors.Is(err, driver.ErrLost) {
 		t.Errorf("Renew at a master that has not the key: got %v, want ErrLost", err)
 	}
-	if next := c.must(t, c.mutex("k")); next.Grant.Token <= held.Grant.Token {
+	s.SkipPauses()
+	if next := c.acquireSoon(t, "k"); next.Grant.Token <= held.Grant.Token {
 		t.Errorf("next token: got %d, want more than %d", next.Grant.Token, held.Grant.Token)
 	}
 }

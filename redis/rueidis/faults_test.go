@@ -68,6 +68,7 @@ func TestAServerThatIsDownAtFirstIsFoundLater(t *testing.T) {
 	}
 	all.Wait()
 	s.Start()
+	s.Do("FLUSHALL") // skips the grace
 	c.release(t, c.must(t, c.mutex("k")))
 	s.Kill()
 	if _, err := c.Acquire(t.Context(), c.mutex("k")); err == nil {

@@ -104,11 +104,11 @@ local function greet()
   if not checksin then return {LOOK, now, m.master, intact and 1 or 0} end
 
   -- The stamp of roll/ticket.lua needs a server that keeps a write from its replicas, and lets a script
-  -- use a key that it has not declared.
+  -- write a key that it has not declared.
   local stamp = 'pawl.stamp:' .. m.master
   local stampable = redis.set_repl and string.sub(m.master, 18) ~= '0' and
     (not redis.acl_check_cmd or redis.acl_check_cmd('SET', stamp, '')) and
-    type(select(2, pcall(redis.pcall, 'EXISTS', stamp))) == 'number'
+    type(select(2, pcall(redis.pcall, 'PEXPIRE', stamp .. ':missing', '1'))) == 'number'
   return {CHECKED_IN, now, m.master, stampable and stamp or m.master, m.born, pause()}
 end
 

@@ -79,6 +79,8 @@ func answered(what string, err error) error {
 			err = Advise("the user may not run TIME, and locks need the server's clock: ACL SETUSER name +time", err)
 		}
 		return fmt.Errorf("%s: %w: %w", what, fs.ErrPermission, err) // not ErrRefused, because the script had already started
+	case says("Protocol error: unauthenticated"):
+		err = Advise("NOAUTH Authentication required.", err)
 	case says("replica-read-only"):
 		return fmt.Errorf("%w: %w", driver.ErrUnsupported, err)
 	}
@@ -203,6 +205,9 @@ func Code(err error) string {
 				return strings.Trim(code, "- ")
 			}
 		}
+	}
+	if strings.Contains(text, "Protocol error: unauthenticated") { // before a login, Redis accepts only short requests
+		return "NOAUTH"
 	}
 	word, _, _ := strings.Cut(text, " ")
 	return word

@@ -43,8 +43,8 @@ func Retention(t *testing.T, o storeurl.Opener) {
 		"short":              {"&retention=short", "~*", 0},
 		"ACL for the prefix": {"&retention=short", "~lock:* ~pawl.*:{lock:*", 0},
 		"no receipts":        {"&retention=short", "~lock:* ~pawl.[^d]*", 0},
-		"no counters":        {"&retention=short", "~lock:k* ~pawl.*:{lock:k*", keys},
-		"neither":            {"&retention=short", "~lock:k* ~pawl.[^d]*:{lock:k*", keys},
+		"no counters":        {"&retention=short", "~lock:k* ~pawl.*:{lock:k* ~pawl.master:* ~pawl.roll:*", keys},
+		"neither":            {"&retention=short", "~lock:k* ~pawl.[^d]*:{lock:k* ~pawl.master:* ~pawl.roll:*", keys},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var rule []any

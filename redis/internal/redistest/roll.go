@@ -18,8 +18,8 @@ import (
 
 // These are the marker and the roll of the default prefix, on a single server.
 const (
-	MarkerKey = "pawl.master:{lock:%AIKK}"
-	RollKey   = "pawl.roll:{lock:%AIKK}"
+	markerKey = "pawl.master:{lock:%AIKK}"
+	rollKey   = "pawl.roll:{lock:%AIKK}"
 )
 
 // Quarantine tests the default quarantine. open returns a backend with default options for a server.
@@ -69,7 +69,7 @@ func (r *rollRig) hold(c *pawl.Client, key string) *pawl.Lease {
 
 // marker returns the fields of the marker of s.
 func marker(s *testserver.Redis) []string {
-	value, _ := s.Do("GET", MarkerKey).(string)
+	value, _ := s.Do("GET", markerKey).(string)
 	return strings.Fields(value)
 }
 
@@ -98,13 +98,6 @@ func (r *rollRig) awaitLoss(lease *pawl.Lease) {
 	case <-time.After(15 * time.Second):
 		r.Fatal("the holder was not told before its next renewal")
 	}
-}
-
-// SkipPause moves the pause of the master s into the past.
-func SkipPause(s *testserver.Redis) {
-	m := marker(s)
-	m[2], m[3] = "0", "0"
-	s.Do("SET", MarkerKey, strings.Join(m, " "), "KEEPTTL")
 }
 
 // paused returns for how long the marker of s says that the server pauses in all.
@@ -140,7 +133,7 @@ func emptyRestart(r *rollRig) {
 	r.awaitLoss(lease)
 	r.awaitPause(s, "lost")
 
-	SkipPause(s)
+	s.SkipPauses()
 	if next := r.hold(r.client(s.Addr), "job"); next.Token().Number <= lease.Token().Number {
 		r.Errorf("got the token %v after %v, want a higher one", next.Token(), lease.Token())
 	}
@@ -151,7 +144,7 @@ func staleSnapshot(r *rollRig) {
 	earlier := r.client(s.Addr)
 	r.hold(earlier, "other")
 	earlier.Close()
-	s.Do("DEL", RollKey) // in case that its sign-off has timed out
+	s.Do("DEL", rollKey) // in case that its sign-off has timed out
 	s.Do("SAVE")
 
 	gone := r.open(r.T, s.Addr)
@@ -225,7 +218,7 @@ func idleClient(r *rollRig) {
 	if err := r.hold(c, "job").Release(r.Context()); err != nil {
 		r.Fatal(err)
 	}
-	polltest.Until(r.T, "the client has signed off", func() bool { return s.Do("EXISTS", RollKey) == int64(0) })
+	polltest.Until(r.T, "the client has signed off", func() bool { return s.Do("EXISTS", rollKey) == int64(0) })
 	s.Do("CONFIG", "RESETSTAT")
 	time.Sleep(time.Second)
 	if stats := s.Do("INFO", "commandstats").(string); strings.Contains(stats, "eval") {
@@ -243,12 +236,12 @@ func idleClient(r *rollRig) {
 func closedClient(r *rollRig) {
 	s := testserver.StartRedis(r.T, testserver.RedisOptions{})
 	polltest.Until(r.T, "a sign-off is not cut short by a freeze", func() bool {
-		s.Do("DEL", RollKey)
+		s.Do("DEL", rollKey)
 		c := r.client(s.Addr)
 		r.hold(c, testserver.Unique())
 		began := time.Now()
 		c.Close()
-		signedOff := s.Do("EXISTS", RollKey) == int64(0)
+		signedOff := s.Do("EXISTS", rollKey) == int64(0)
 		if !signedOff && time.Since(began) < time.Second {
 			r.Fatal("the client is still on the roll after Close")
 		}

@@ -65,7 +65,13 @@ func switchover(t *testing.T, version string, connect func(t *testing.T, addr st
 				t.Fatalf("Renew of %s: %v", c.Key, err)
 			}
 		}
-		if _, err := rival.Acquire(patient(t), mutex(c.Key)); !errors.Is(err, driver.ErrHeld) {
+		var err error
+		polltest.Until(t, "the grace is over", func() bool {
+			_, err = rival.Acquire(patient(t), mutex(c.Key))
+			_, paused := errors.AsType[*redis.QuarantineError](err)
+			return !paused
+		})
+		if !errors.Is(err, driver.ErrHeld) {
 			t.Errorf("a rival for %s: got %v, want ErrHeld", c.Key, err)
 		}
 		if err := b.Release(patient(t), c); err != nil {
