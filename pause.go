@@ -2,7 +2,6 @@ package pawl
 
 import (
 	"context"
-	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/retry"
@@ -36,13 +35,13 @@ func withinWaitLimit[T any](ctx context.Context, c *Client, patient bool, acquir
 	if c.opts.Wait == 0 {
 		return acquire(ctx)
 	}
-	began := time.Now()
+	began := c.now().At
 	for {
 		limited, cancel := context.WithTimeout(ctx, c.opts.Wait)
 		held, err := acquire(limited)
 		timedOut := limited.Err() != nil && driver.Late(ctx) == nil
 		cancel()
-		if !timedOut || !retry.OutwaitsPause(err, time.Since(began), patient) {
+		if !timedOut || !retry.OutwaitsPause(err, c.now().At-began, patient) {
 			return held, err
 		}
 	}
