@@ -1,7 +1,7 @@
 // The clock of a lease, where the system's uptime has whole seconds. bun-clock.mjs tests the real clocks of Bun.
 import assert from "node:assert/strict";
 import os from "node:os";
-import { platform } from "node:process";
+import process, { platform } from "node:process";
 import { test } from "node:test";
 
 import { packageTimers, stopwatch } from "./internals.mjs";
@@ -76,6 +76,23 @@ testClock("a suspend of two seconds counts, if the uptime was lagging before it"
   elapsed();
   s.slept = 2000;
   assert.ok(elapsed() >= 2990);
+});
+
+testClock("on macOS, the uptime counts only under Bun", (s) => {
+  const countedSuspend = () => {
+    const elapsed = stopwatch();
+    s.slept += 60_000;
+    return elapsed();
+  };
+  Object.defineProperty(process, "platform", { value: "darwin" });
+  try {
+    assert.equal(countedSuspend(), 0);
+    process.versions.bun = "1.4.0";
+    assert.ok(countedSuspend() >= 60_000);
+  } finally {
+    delete process.versions.bun;
+    Object.defineProperty(process, "platform", { value: "linux" });
+  }
 });
 
 testClock("a pause between reading the two clocks is not a suspend", (s) => {

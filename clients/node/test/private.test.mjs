@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from "node:fs";
-import { env, pid, platform } from "node:process";
+import { chdir, cwd, env, kill, pid, platform } from "node:process";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
@@ -89,6 +89,34 @@ testServers("a socket that was cleaned away is replaced", async (servers) => {
     while (servers().includes(old)) await sleep(10);
   });
   await client.close();
+});
+
+/** Writes a program that runs script, and then pawl. */
+function wrapper(t, script) {
+  const dir = mkdtempSync("/tmp/pawlock-");
+  t.after(() => rmSync(dir, { recursive: true }));
+  writeFileSync(`${dir}/wrapper`, `#!/bin/sh\n${script}\nexec pawl "$@"`, { mode: 0o700 });
+  env.TMPDIR = "/tmp";
+  return { dir, program: `${dir}/wrapper` };
+}
+
+test("the constructor does not wait for a process that keeps the server's standard error", async (t) => {
+  const { dir, program } = wrapper(t, 'sleep 600 >/dev/null & echo $! >"$0.pid"');
+  try {
+    await new Client("mem://", { program }).close();
+  } finally {
+    kill(Number(readFileSync(`${dir}/wrapper.pid`, "utf8")));
+  }
+});
+
+test("the server starts in the directory in which the client was created", async (t) => {
+  const { dir, program } = wrapper(t, 'pwd -P >>"$0.log"');
+  const first = cwd();
+  const client = new Client("mem://", { program });
+  chdir(dir);
+  await client.mutex("k").locked().finally(() => chdir(first));
+  await client.close();
+  assert.equal(readFileSync(`${dir}/wrapper.log`, "utf8"), `${first}\n${first}\n`);
 });
 
 function children() {

@@ -70,6 +70,7 @@ class Connection:
         self, connected: socket.socket, context: ssl.SSLContext | None = None, host: str = ""
     ) -> None:
         self._socket, self._file = connected, _file_of(connected)
+        self._port = _port_of(connected) if self._file and self._file[1] == 0 else 0
         self._tls: ssl.SSLObject | None = None
         self._unread = b""
         if context is not None:
@@ -116,10 +117,16 @@ class Connection:
             self._socket.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
-        if _file_of(self._socket) == self._file:
+        if self._owns_descriptor():
             self._socket.close()
         else:  # A daemon closes all files after its fork, so the descriptor may now be another file's.
             self._socket.detach()
+
+    def _owns_descriptor(self) -> bool:
+        if _file_of(self._socket) != self._file:
+            return False
+        # On macOS all TCP sockets have the inode 0, so compare their ports. A reset socket may have none.
+        return not self._port or _port_of(self._socket) in (self._port, 0)
 
     def _send(self, request: bytes, timeout: float) -> None:
         """Send request. The timeout also applies to each read of the response."""
@@ -179,6 +186,14 @@ def _file_of(connected: socket.socket) -> tuple[int, int] | None:
             stat = posix.fstat(connected.fileno())  # pyfakefs replaces os.fstat.
             return stat.st_dev, stat.st_ino
     return None
+
+
+def _port_of(connected: socket.socket) -> int:
+    """Return the local port, or 0 if there is none."""
+    with _signals.Suppress(OSError):
+        if isinstance(address := connected.getsockname(), tuple):
+            return int(address[1])
+    return 0
 
 
 class _Reader(io.RawIOBase):
