@@ -4,7 +4,6 @@ import (
 	"database/sql"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -60,45 +59,29 @@ func TestCommandsOnDatabases(t *testing.T) {
 	}
 }
 
-func TestABinaryLogOfStatementsCausesOneWarning(t *testing.T) {
+func TestABinaryLogOfStatementsIsRefused(t *testing.T) {
 	t.Parallel()
 	logging := testserver.StartMariaDB(t, "--log-bin=changes", "--server-id=1").Addr
 	notLogging := testserver.StartMariaDB(t).Addr
 	for _, test := range []struct {
-		name, addr, format string
-		warnings           int
+		name, addr, format, comment string
+		want                        int
 	}{
-		{"statements", logging, "STATEMENT", 1},
-		{"mixed", logging, "MIXED", 0},
-		{"no binary log", notLogging, "STATEMENT", 0},
+		{"statements", logging, "STATEMENT", "", exitConfig},
+		{"accepted", logging, "STATEMENT", "pawl: not durable", exitOK},
+		{"mixed", logging, "MIXED", "", exitOK},
+		{"no binary log", notLogging, "STATEMENT", "", exitOK},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			source := "root@tcp(" + test.addr + ")/test"
 			createTables(t, sqlstore.MySQL, "mysql", source)
 			execute(t, "mysql", source, "SET GLOBAL binlog_format = '"+test.format+"'")
+			execute(t, "mysql", source, "ALTER TABLE pawl_lock COMMENT '"+test.comment+"'")
 			run := startCommand(t, "mysql://root@"+test.addr+"/test", exec.Command("pawl", "run", "-q", "k", "--", "true"))
 			code := run.wait().ExitStatus()
-			if got := strings.Count(run.stderr.String(), "binlog_format is STATEMENT"); code != 0 || got != test.warnings {
-				t.Errorf("got exit %d and %d warnings, want 0 and %d", code, got, test.warnings)
-			}
-		})
-	}
-}
-
-func TestALibraryWarningFollowsTheLogFormat(t *testing.T) {
-	t.Parallel()
-	addr := testserver.StartMariaDB(t, "--log-bin=changes", "--server-id=1", "--binlog-format=STATEMENT").Addr
-	createTables(t, sqlstore.MySQL, "mysql", "root@tcp("+addr+")/test")
-
-	for format, want := range map[string]string{
-		"text": `^pawl: warning: binlog_format is STATEMENT.*\n$`,
-		"json": `^{"schema":"pawl/v1","time":"[^"]+","message":"warning: binlog_format is STATEMENT[^"]*"}\n$`,
-	} {
-		t.Run(format, func(t *testing.T) {
-			run := startCommand(t, "mysql://root@"+addr+"/test", exec.Command("pawl", "run", "-q", "--log-format", format, "k", "--", "true"))
-			run.wait()
-			if got := run.stderr.String(); !regexp.MustCompile(want).MatchString(got) {
-				t.Errorf("got %q, want a match of %s", got, want)
+			got := run.stderr.String()
+			if code != test.want || strings.Contains(got, "SET GLOBAL binlog_format") != (test.want != exitOK) {
+				t.Errorf("got exit %d and %q, want %d", code, got, test.want)
 			}
 		})
 	}

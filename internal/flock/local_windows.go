@@ -11,6 +11,9 @@ import (
 // kind of its file system.
 func Local(dir string) (name string, local bool) {
 	const driveRemote = 4
+	if resolved, err := filepath.EvalSymlinks(dir); err == nil { // a link on a local drive may lead to a share
+		dir = resolved
+	}
 	root, err := syscall.UTF16PtrFromString(filepath.VolumeName(dir) + `\`)
 	if err != nil {
 		return "", true // assume a local file system; the first access to a record reports any real problem

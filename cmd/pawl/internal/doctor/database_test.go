@@ -206,7 +206,7 @@ func TestMariaDB(t *testing.T) {
 
 	o.run("SET GLOBAL binlog_format = 'STATEMENT', GLOBAL tx_isolation = 'READ-COMMITTED'")
 	r = examine(t, url)
-	steps := expect(t, r, "SQL-REPLICAS", doctor.Warn)
+	steps := expect(t, r, "SQL-REPLICAS", doctor.Fail)
 	if do := expect(t, r, "SQL-TABLES", doctor.Fail); do != steps {
 		t.Errorf("writes that can't be logged: got the advice %q, want %q", do, steps)
 	}

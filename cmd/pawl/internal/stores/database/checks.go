@@ -60,7 +60,7 @@ held. On PostgreSQL, make each commit wait for a replica, and fail over only to 
 
 Run two replicas, because commits block while none is available. Semi-synchronous replication in MySQL and MariaDB also waits, but only until a timeout.
 
-With binlog_format=STATEMENT no lock reaches a replica, although it reports no lag. Use ROW or MIXED. Before you change it, stop all clients and copy
+With binlog_format=STATEMENT no lock reaches a replica, so pawl rejects locks. Use ROW or MIXED. Before you change it, stop all clients and copy
 both lock tables to each replica, or replication stops at the first missing row.
 
 The result is unknown if there is a sign of a disconnected replica: an unused replication slot, a name in synchronous_standby_names, a standby in the
