@@ -118,3 +118,19 @@ func TestOnlyTheKeptShareOfAKeyAgesByTheWallClockAfterAReboot(t *testing.T) {
 		t.Errorf("time left: got %v, want %v", got, want)
 	}
 }
+
+func TestAFinishedPeriodEndsAfterARebootThatGoesUnnoticed(t *testing.T) {
+	for _, released := range []bool{true, false} {
+		dir, m := inMemory(t), newMachine(file.UnknownBoot)
+		b, c := m.open(t, dir), lasting("a")
+		c.Grant, c.Keep = acquire(t, b, c), day
+		left := day - time.Hour // a holder that may still be working ages only by the uptime
+		if released {
+			wantErr(t, "Release", b.Release(t.Context(), c), nil)
+			left = day - 11*time.Hour
+		}
+		m = m.reboot(9 * time.Hour)
+		m.sleep(2 * time.Hour) // an hour more than the uptime of the last write
+		wantLeft(t, m.open(t, dir), left)
+	}
+}

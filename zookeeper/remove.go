@@ -200,11 +200,16 @@ func (b *backend) removeDuplicates(l *line, e *entry) (some bool, err error) {
 // reap deletes the expired claims among entries, and reports whether there were any. The version
 // check protects a claim that was renewed after it was read.
 func (b *backend) reap(l *line, entries []*entry) (bool, error) {
+	var newest int64 // the server's clock has reached this time
+	for _, e := range entries {
+		newest = max(newest, e.stat.Mtime)
+	}
+
 	some := false
 	for _, e := range entries {
 		at, ok := b.reapableAt(l.key, e)
 		expired := ok && !time.Now().Before(at)
-		if !expired {
+		if !expired && !b.periodOver(e, time.UnixMilli(newest)) {
 			continue
 		}
 
@@ -214,6 +219,14 @@ func (b *backend) reap(l *line, entries []*entry) (bool, error) {
 		some = true
 	}
 	return some, nil
+}
+
+// periodOver reports whether e is a released claim of another session, whose Keep has elapsed at the
+// server's time now. Its process may have exited, and a short-lived one can't watch the node for that long.
+// Nobody works under such a claim, so a wall clock may end it.
+func (b *backend) periodOver(e *entry, now time.Time) bool {
+	end := time.UnixMilli(e.stat.Mtime + 1).Add(e.TTL) // Mtime is rounded down
+	return e.Kept && e.stat.EphemeralOwner != b.conn.SessionID() && !now.Before(end)
 }
 
 // reapableAt returns when this process may delete e, a claim of another session. That is once it has seen

@@ -80,3 +80,10 @@ func TestANewConnectionUsesTheCurrentCA(t *testing.T) {
 	}
 	storetest.NewCA(t, &u.TLS.CA, &u.Dial, u.Open)
 }
+
+func TestSeveralHostsOfAStandaloneServerAreRefused(t *testing.T) {
+	t.Parallel()
+	addr := zookeeper.SharedServer(t)
+	url := "zk://" + addr + "," + testserver.StartProxy(t, addr).Addr + zookeeper.RootOf(t)
+	storetest.Refused(t, openURL(t, url, nil), driver.ErrUnsupported, "standalone")
+}

@@ -28,6 +28,8 @@ func warmZooKeeper(t *testing.T) string {
 func TestCommandsOnZooKeeper(t *testing.T) {
 	t.Parallel()
 	addr := warmZooKeeper(t)
+	member := testserver.StartZooKeeper(t, 1, testserver.EnsembleOfOne)[0].Addr
+	takeFirstLock(t, "zk://"+member+"/warm?tick=100ms", zookeeper.Opener())
 	scripts := testscript.Params{
 		Dir:                 "testdata/zookeeper",
 		RequireExplicitExec: true,
@@ -39,9 +41,9 @@ func TestCommandsOnZooKeeper(t *testing.T) {
 			env.Setenv("NO_USER", "zk://"+addr+"/guarded?tick=100ms")
 			env.Setenv("WRONG", "zk://locker:wrong@"+addr+"/guarded?tick=100ms")
 			// A frozen server accepts connections, but never responds.
-			frozen, third := testserver.StartProxy(t, addr), testserver.StartProxy(t, addr)
+			frozen, third := testserver.StartProxy(t, member), testserver.StartProxy(t, member)
 			frozen.Blackhole()
-			env.Setenv("FROZEN", "zk://"+frozen.Addr+","+addr+","+third.Addr+"/frozen?tick=100ms")
+			env.Setenv("FROZEN", "zk://"+frozen.Addr+","+member+","+third.Addr+"/frozen?tick=100ms")
 			return nil
 		},
 	}

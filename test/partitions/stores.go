@@ -88,7 +88,7 @@ func zooKeeper() store {
 func nats() store {
 	return store{
 		name: "nats", servers: 3,
-		url: func(servers []host) string { return "nats://" + addrs(servers, clientPort) + "?replicas=3" },
+		url: func(servers []host) string { return "nats://" + addrs(servers, clientPort) },
 		start: func(h host, servers []host) error {
 			routes := "nats://" + strings.ReplaceAll(addrs(without(servers, h), peerPort), ",", ",nats://")
 			conf := fmt.Sprintf("server_name: %s\nport: %d\nhttp_port: %d\njetstream { store_dir: %q, sync_interval: always }\ncluster { name: locks, port: %d, routes: [%s] }\n",

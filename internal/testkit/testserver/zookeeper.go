@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -40,6 +41,9 @@ func StartZooKeeper(t testing.TB, n int, settings ...string) []*ZooKeeper {
 	return StartZooKeeperOn(t, nil, n, settings...)
 }
 
+// EnsembleOfOne is the setting with which a single server is not standalone.
+const EnsembleOfOne = "standaloneEnabled=false"
+
 // StartZooKeeperOn is StartZooKeeper for servers that reach each other through peers, unless that is nil.
 func StartZooKeeperOn(t testing.TB, peers *Peers, n int, settings ...string) []*ZooKeeper {
 	t.Helper()
@@ -51,7 +55,7 @@ func StartZooKeeperOn(t testing.TB, peers *Peers, n int, settings ...string) []*
 	var configs []string
 	for from, elections := range peers.electionRoutes(t, addrs[2*n:]) {
 		var ensemble strings.Builder
-		if n > 1 {
+		if n > 1 || slices.Contains(settings, EnsembleOfOne) {
 			fmt.Fprintf(&ensemble, "initLimit=100\nsyncLimit=20\n")
 			for i, route := range peers.quorumRoutes(t, from, addrs[n:2*n]) {
 				_, electionPort, _ := net.SplitHostPort(elections[i])
@@ -101,7 +105,7 @@ func start(t testing.TB, addrs []string, configs ...string) (servers []*ZooKeepe
 	defer starting.take(t)()
 	for i, with := range configs {
 		z := &ZooKeeper{Addr: addrs[i], Data: tempDir(t), process: newProcess(t, "ZooKeeper on "+addrs[i]), main: "ZooKeeperServerMain"}
-		if len(configs) > 1 {
+		if len(configs) > 1 || strings.Contains(with, EnsembleOfOne) {
 			z.main = "quorum.QuorumPeerMain"
 		}
 		z.configure(i+1, with)

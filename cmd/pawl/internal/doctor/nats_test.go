@@ -47,17 +47,17 @@ func TestNATSClusters(t *testing.T) {
 		_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "other", Replicas: 3})
 		return err
 	})
-	soon(t, url, "NATS-REPLICAS", doctor.Warn) // the URL requests only one replica
-	if f := of(soon(t, url+"?replicas=3", "NATS-REPLICAS", doctor.Pass), "NATS-REPLICAS"); !strings.Contains(f.What, "no bucket yet") {
+	soon(t, url+"?replicas=1", "NATS-REPLICAS", doctor.Warn)
+	if f := of(soon(t, url, "NATS-REPLICAS", doctor.Pass), "NATS-REPLICAS"); !strings.Contains(f.What, "no bucket yet") {
 		t.Errorf("got %q, want no claim about a bucket that does not exist", f.What)
 	}
-	soon(t, url+"?replicas=3", "PROBE", doctor.Pass, probing) // creates the bucket
+	soon(t, url, "PROBE", doctor.Pass, probing) // creates the bucket
 	awaitReplicas(t, js)
-	r := soon(t, url+"?replicas=3", "NATS-REPLICAS", doctor.Pass)
+	r := soon(t, url, "NATS-REPLICAS", doctor.Pass)
 	if exclusion(r, doctor.Failover) != doctor.Yes || r.Promises.Quorum.Answer != doctor.Yes {
 		t.Errorf("three servers with the bucket: got %+v, want exclusion after a failover, and a quorum", r.Guarantees)
 	}
-	soon(t, url, "NATS-REPLICAS", doctor.Pass) // the bucket has three replicas, whatever the URL requests
+	soon(t, url+"?replicas=1", "NATS-REPLICAS", doctor.Pass) // the bucket has three replicas, whatever the URL requests
 	soon(t, url+","+servers[1].Addr+","+servers[2].Addr, "NATS-REPLICAS", doctor.Pass)
 	expectProbe(t, probeUntilCompared(t, "nats://"+byName(servers[0].Addr), resolving(servers[0].Addr, servers[1].Addr, servers[2].Addr)), doctor.Pass)
 	servers[2].Kill()

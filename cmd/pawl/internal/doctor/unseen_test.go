@@ -232,21 +232,20 @@ func TestUnseenNATSHost(t *testing.T) {
 	dead.Refuse()
 	for name, c := range map[string]struct {
 		user, second string
-		status       doctor.Status
 		partition    doctor.Answer
 	}{
-		"a second address":                   {"app", alias.Addr, doctor.Pass, doctor.Yes},
-		"a second address, without messages": {"deaf", alias.Addr, doctor.Pass, doctor.Yes},
-		"a second server, without messages":  {"deaf", two, doctor.Unknown, doctor.Unsure},
-		"a host that is down":                {"app", dead.Addr, doctor.Unknown, doctor.Unsure},
+		"a second address":                   {"app", alias.Addr, doctor.Yes},
+		"a second address, without messages": {"deaf", alias.Addr, doctor.Yes},
+		"a second server, without messages":  {"deaf", two, doctor.Unsure},
+		"a host that is down":                {"app", dead.Addr, doctor.Unsure},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := verdict(t, "nats://"+c.user+":p@"+one+","+c.second, "NATS-REPLICAS", c.status, "fencing", doctor.Yes)
+			r := examine(t, "nats://"+c.user+":p@"+one+","+c.second)
+			expect(t, r, "NATS-REPLICAS", doctor.Fail) // the servers are standalone
 			if got := exclusion(r, doctor.Partition); got != c.partition {
 				t.Errorf("got exclusion %s in a partition, want %s", got, c.partition)
 			}
-			noFailure(t, r)
 		})
 	}
 }

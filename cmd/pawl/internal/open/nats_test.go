@@ -20,7 +20,7 @@ func TestNATSServers(t *testing.T) {
 	server := testserver.SharedNATS(t)
 	for _, url := range []string{
 		"nats://" + server.Addr,
-		"nats://127.0.0.1:1," + server.Addr + "?replicas=1", // one server may be down
+		"nats://" + server.Addr + "?replicas=1",
 	} {
 		if err := use(t, url); err != nil {
 			t.Errorf("%s: %v", url, err)

@@ -17,7 +17,7 @@ func TestEnsembles(t *testing.T) {
 	server := testserver.SharedZooKeeper(t)
 	for _, url := range []string{
 		"zk://" + server.Addr,
-		"zk://127.0.0.1:1," + server.Addr + "/some/root", // one server may be down
+		"zk://127.0.0.1:1," + testserver.StartZooKeeper(t, 1, testserver.EnsembleOfOne)[0].Addr + "/some/root", // one server may be down
 		"zk://locker:p%40@" + server.Addr + "/guarded?session=20s&tick=100ms",
 	} {
 		if err := use(t, url); err != nil {

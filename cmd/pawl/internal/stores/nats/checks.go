@@ -22,12 +22,12 @@ NATS does not respond to requests on a forbidden subject. These permissions are 
               "$JS.API.STREAM.CREATE.KV_pawl", "$JS.API.STREAM.MSG.*.KV_pawl"]`},
 
 		{ID: natsReplicas, What: "the locks survive a server failure", Text: `
-Locks are stored in the bucket pawl. Even in a cluster the bucket is on a single server, unless the first client requested more replicas. While that server
-is down, locks can't be acquired or renewed. Three replicas tolerate one failure, and five tolerate two.
+Locks are stored in the bucket pawl. In a cluster pawl gives it three replicas, which tolerate one failure. It has fewer if the URL asks
+for that, if the cluster or the account allows no more, or if the user may not update an existing bucket. An administrator can then run:
 
     nats stream edit KV_pawl --replicas 3
 
-Before the first lock, you can use nats://h1,h2,h3?replicas=3 instead. The check fails if two hosts in the URL don't share the same JetStream.`},
+The check fails if two hosts in the URL don't share the same JetStream.`},
 
 		{ID: natsFlush, What: "grants are flushed to disk before the server responds", Text: `
 Locks survive if the server process is killed. A power failure, however, can lose the last two minutes of writes, and another process can then acquire a

@@ -52,11 +52,15 @@ func (e *exam) nats(ctx context.Context) error {
 		return err
 	}
 	e.Report.Kind = "NATS " + conn.ConnectedServerVersion()
-	replicas := max(1, opening.Number(e.URL, "replicas"))
+	clustered := conn.ConnectedClusterName() != ""
+	replicas := opening.Number(e.URL, "replicas")
+	if replicas == 0 && clustered {
+		replicas = 3
+	}
 	if bucket != nil {
 		replicas = bucket.Config.Replicas
 	}
-	e.natsReplicas(replicas, conn.ConnectedClusterName() != "", bucket)
+	e.natsReplicas(replicas, clustered, bucket)
 	e.keys(bucket)
 	durable := doctor.Cell{Answer: doctor.Unsure, Why: "a power failure may lose the latest locks (NATS-FLUSH)"}
 	e.Found(natsFlush, doctor.Unknown, "", "set sync_interval: always in the jetstream block of the server's configuration",
@@ -83,9 +87,12 @@ func (e *exam) natsReplicas(replicas int, clustered bool, bucket *jetstream.Stre
 	stream := plain.Command("nats", "--server", e.URL.Scheme+"://"+e.URL.Hosts[0].String(), "stream")
 	more := stream + " edit KV_pawl --replicas 3"
 	if bucket == nil {
-		more = "add replicas=3 to the URL before the first lock"
+		more = "remove replicas from the URL"
 	}
+	leafOfCluster := bucket != nil && bucket.Cluster != nil && bucket.Cluster.Name != ""
 	switch {
+	case !clustered && !leafOfCluster && opening.SeveralHosts(e.URL):
+		e.Found(natsReplicas, doctor.Fail, "", "list only one server, or join the servers into a cluster", "the URL lists several hosts, but this server is not in a cluster: locks are rejected")
 	case !clustered && replicas > 1:
 		e.Found(natsReplicas, doctor.Fail, "", "remove replicas from the URL", "the URL requests %d replicas, but this server is not in a cluster", replicas)
 	case !clustered:

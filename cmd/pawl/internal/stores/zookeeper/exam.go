@@ -14,6 +14,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/internal/zkprobe"
 )
 
@@ -125,6 +126,8 @@ func (e *exam) zooKeeperVersion(server, version string) {
 func (e *exam) ensemble(servers, voters int, modes map[string]int) {
 	serving := modes["standalone"] + modes["leader"] + modes["follower"] + modes["observer"]
 	switch {
+	case modes["standalone"] > 0 && opening.SeveralHosts(e.URL):
+		e.Found(zooKeeperEnsemble, doctor.Fail, "", "list only one server, or join the servers into an ensemble", "the URL lists several hosts, but a server is standalone: locks are rejected")
 	case modes["standalone"] > 0:
 		e.Found(zooKeeperEnsemble, doctor.Warn, "", "run three servers", "there is only one server: while it is down, locks can't be acquired or renewed")
 	case serving == 0 && modes[""] == servers:
