@@ -51,6 +51,7 @@ func (u *URL) parseHosts(s string) error {
 		if h.Name == "" && len(list) > 1 {
 			return errHost
 		}
+		u.DefaultHost = h.Name == ""
 		h.Name = cmp.Or(h.Name, "localhost")
 		u.Hosts = append(u.Hosts, h)
 	}

@@ -29,6 +29,8 @@ type URL struct {
 	// each of the Nodes.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
+	DefaultHost bool // the URL names no host, so Hosts has localhost
+
 	opener Opener
 	stored bool // it comes from ParseStored
 }

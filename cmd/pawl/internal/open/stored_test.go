@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/internal/opening"
 )
 
 func TestAMisreadURLIsRefusedUnlessPawlHasStoredIt(t *testing.T) {
@@ -31,5 +32,24 @@ func TestAnEtcdPrefixMayEndInAnySeparator(t *testing.T) {
 		if _, err := open.Parse(url); err != nil {
 			t.Errorf("%s: %v", url, err)
 		}
+	}
+}
+
+func TestCertificatesAreNotIgnored(t *testing.T) {
+	const files = "cert=/cert&key=/key"
+	u, err := open.Parse("mysql://h/db?" + files)
+	if err != nil || opening.MySQLMode(u) != "required" {
+		t.Errorf("MySQL: got %v and %v, want TLS to be required", u, err)
+	}
+
+	const plain = "s3://bucket?endpoint=http://127.0.0.1:1&region=us-east-1"
+	if u, err = open.Parse(plain + "&" + files); err == nil {
+		_, err = u.Open()
+	}
+	if err == nil || !strings.Contains(err.Error(), "write https://") {
+		t.Errorf("S3: got %v, want the advice to use https", err)
+	}
+	if got, _ := open.Stored(plain + "&" + files); strings.Contains(got, "cert") {
+		t.Errorf("S3 in a handle: got %s, want a URL that opens", got)
 	}
 }

@@ -49,7 +49,9 @@ func Stored(raw string) (string, bool) {
 	if err != nil {
 		return "", false
 	}
-	if _, err := Parse(raw); err == nil {
+	if strings.HasPrefix(u.Get("endpoint"), "http://") { // certificates had no effect, and are refused today
+		u.TLS = storeurl.TLS{}
+	} else if _, err := Parse(raw); err == nil {
 		return raw, true
 	}
 	return u.String(), true
