@@ -54,6 +54,7 @@ func TestNewRejectsAnInvalidQuorum(t *testing.T) {
 		{"a cluster", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[0].Cluster = true }, "cluster"},
 		{"another configuration", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[0].Config = "0" }, "different nodes or a different MaxTTL"},
 		{"a TTL too long for a node", 3, quorum.Options{MaxTTL: 1000 * 24 * time.Hour}, nil, "allows at most"},
+		{"a negative MaxSkew", 3, quorum.Options{MaxSkew: -1}, nil, "must be positive"},
 		{"a TTL too short", 3, quorum.Options{MaxTTL: time.Microsecond}, nil, "require at least"},
 	} {
 		t.Run(test.name, func(t *testing.T) {

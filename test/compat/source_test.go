@@ -97,7 +97,8 @@ func objectsIn(t *testing.T, dir string, shown func(string) bool) (all []object)
 	inspect(t, dir, func(file string, n ast.Node) {
 		s, ok := n.(*ast.StructType)
 		isOutput := strings.HasPrefix(file, "cmd/") || strings.HasPrefix(file, "serve/")
-		if !ok || !isOutput {
+		isPrivate := file == "cmd/pawl/forpid.go" // only pawl's own renewer reads that message
+		if !ok || !isOutput || isPrivate {
 			return
 		}
 		fields, public, private := surface{}, 0, 0
