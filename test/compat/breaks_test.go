@@ -17,7 +17,7 @@ type intendedBreak struct {
 
 // covers reports whether b.fact is fact, or its first words.
 func (b intendedBreak) covers(fact string) bool {
-	return regexp.MustCompile(`^` + regexp.QuoteMeta(b.fact) + `($|[^\w-])`).MatchString(fact)
+	return regexp.MustCompile(`^` + regexp.QuoteMeta(b.fact) + `($|[^\w/-])`).MatchString(fact)
 }
 
 func intendedBreaks(t *testing.T) (all []intendedBreak) {
@@ -75,10 +75,10 @@ func TestEveryBreakOfTheSurfaceHasAnUpgradeStep(t *testing.T) {
 }
 
 func TestAListedBreakExcusesOnlyItsPartOfTheSurface(t *testing.T) {
-	listed := []intendedBreak{{kind: "cli", fact: "flag run --wait"}, {kind: "cli", fact: "exit code 7"}, {kind: "go", fact: "command ls"}}
-	found := []string{"flag run --wait with a value", "flag run --wait-for with a value", "exit code 79", "command ls"}
+	listed := []intendedBreak{{kind: "cli", fact: "flag run --wait"}, {kind: "cli", fact: "exit code 7"}, {kind: "cli", fact: "route GET /v1"}, {kind: "go", fact: "command ls"}}
+	found := []string{"flag run --wait with a value", "flag run --wait-for with a value", "exit code 79", "route GET /v1/locks: 200", "command ls"}
 	unlisted, unfound := compareBreaks(listed, "cli", found)
-	if !slices.Equal(unlisted, found[1:]) || !slices.Equal(unfound, []string{"exit code 7"}) {
-		t.Errorf("got the unlisted breaks %q and the needless lines %q, want %q and exit code 7", unlisted, unfound, found[1:])
+	if !slices.Equal(unlisted, found[1:]) || !slices.Equal(unfound, []string{"exit code 7", "route GET /v1"}) {
+		t.Errorf("got the unlisted breaks %q and the needless lines %q, want %q and two lines", unlisted, unfound, found[1:])
 	}
 }
