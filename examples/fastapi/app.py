@@ -54,7 +54,7 @@ class Report(Base):
 
 
 async def write_report() -> None:
-    # Every worker calls this. With half of its short interval, even a start that is seconds late blocks no run.
+    # Every worker calls this. With half of its interval, even a start that is seconds late blocks no run.
     once = locks.once("report", every=REPORT_SECONDS / 2, max_hold=REPORT_MAX_HOLD_SECONDS)
     async with reporting:
         try:
