@@ -26,7 +26,7 @@ Locks are rows in the table pawl_lock. MySQL and MariaDB also need pawl_turn. pa
 The user in the URL needs the SELECT, INSERT, UPDATE and DELETE permissions. This check writes nothing: it only runs EXPLAIN on each kind of write.
 
 On PostgreSQL the check also notes lock tables in other schemas. They are harmless if they are unused, or belong to unrelated applications. If a pool hook
-selects a table for each tenant, even a mutex can have two holders, whatever its name. Use one table, and put the tenant in the lock's name.`},
+selects a table for each tenant, pawl stops granting locks. Use one table, and put the tenant in the lock's name.`},
 
 		{ID: sqlRole, What: "the server accepts writes", Text: `
 A replica rejects writes, so it can't grant locks. A primary can also be read-only. A MySQL or MariaDB replica accepts writes unless read_only is on,
