@@ -269,6 +269,14 @@ class RunningBlocks(Stage):
             self.assertRaises(LockLostError, block.result, HUNG)
         self.assert_state(releases=2, connected=False)
 
+    def test_a_block_that_begins_during_the_close_keeps_its_lock(self):
+        lease, close = self.lock.acquire(), Lease._close
+        self.patch("pawlock._lease.Lease._close", lambda lease: close(lease.__enter__()))
+        self.client.close()
+        self.assert_state(releases=0, connected=True)
+        self.assertRaisesRegex(LockLostError, "closed", lease.__exit__, None, None, None)
+        self.assert_state(releases=1, connected=False)
+
     def test_a_lease_that_is_closed_before_its_block_runs_no_work(self):
         lease = self.lock.acquire()
         self.client.close()
