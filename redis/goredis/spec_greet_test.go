@@ -84,6 +84,9 @@ func greetTests() []greetTest {
 		{name: "so does a lost beat", marker: calling, roll: map[string]int{"me": -7}, absent: []string{"me"}, known: oldMaster, seen: -6, ago: 6, entry: "me", checked: newMaster, want: "lost 26 26", on: "me"},
 		{name: "it counts from when the witness last saw the old master", marker: calling, known: oldMaster, seen: -1, ago: 1, entry: "me", checked: newMaster, want: "lost 30 30", on: "me"},
 		{name: "a late witness takes the others' tickets", marker: calling, roll: map[string]int{"you": -1}, known: oldMaster, seen: -6, ago: 6, entry: "me", checked: newMaster, want: "lost 26 26", on: "!you me"},
+		{name: "a witness that comes after the full pause changes nothing", marker: ours, roll: map[string]int{"you": -1}, known: oldMaster, seen: -900, ago: 900, entry: "me", checked: newMaster, on: "you me"},
+		{name: "a late copy of a first greeting is no check-in", marker: calling, roll: map[string]int{"me": -6}, absent: []string{"me"}, want: "absent 0 26", on: "!me"},
+		{name: "but it is once all leases have expired", marker: ours, roll: map[string]int{"me": -32}, absent: []string{"me"}, on: "me"},
 		{name: "an empty restart with a witness", known: oldMaster, seen: -2, ago: 2, entry: "me", checked: newMaster, want: "lost 31 31", on: "me"},
 
 		{name: "after a flush a client looks for its leases", info: longUp, known: newMaster, seen: -1, entry: "me", want: "look"},

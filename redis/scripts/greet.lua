@@ -78,8 +78,9 @@ local function greet()
   -- 2. A client of an earlier master is a witness. If its last write is gone, so may be a whole client.
   local intact = math.abs(call('ZSCORE', roll, entry) or 0) >= seen
   if replaced and (not intact or report == 'lost') then
-    if m.ends <= now then calltheroll() end -- their next beats fail, so they stop using their tickets
     m.since = math.max(m.since, now - ago)
+    local interrupts = m.ends <= now and now < allexpired()
+    if interrupts then calltheroll() end -- their next beats fail, so they stop using their tickets
     pausefully('lost')
   end
   if report == 'nothing-held' then m.since, m.ends = 0, 0 end
@@ -90,7 +91,9 @@ local function greet()
   local unchanged = known == '' or known == m.master and intact
   local checksin = unchanged or checked == m.master
   if checksin and entry ~= nextentry then call('ZREM', roll, entry) end
-  if checksin and nextentry ~= '' then call('ZADD', roll, format('%.0f', now), nextentry) end
+  -- The first greeting of an absent client may be a late copy, and the client may have had leases since.
+  local overdue = known == '' and now < allexpired() and tonumber(call('ZSCORE', roll, nextentry) or 0) < 0
+  if checksin and nextentry ~= '' and not overdue then call('ZADD', roll, format('%.0f', now), nextentry) end
 
   -- 4. Forget the silent, and after the full pause the absent too. Wherever this write survives, all
   -- their writes do.
