@@ -52,6 +52,8 @@ func (m *scriptedMaster) EvalSHA(_ context.Context, sha string, keys []string, a
 		return map[bool]int64{true: now}[args[0] == m.id], nil
 	case "left.lua":
 		return []any{m.id, m.left.Milliseconds()}, nil
+	case "renew.lua":
+		return now, nil
 	case "take.lua", "leave.lua":
 		return int64(0), nil
 	case "acquire.lua":
@@ -135,6 +137,30 @@ func TestAGrantOfTheOldMasterThatArrivesAfterTheCheckInIsNotReported(t *testing.
 		if _, err := b.Acquire(t.Context(), mutex()); err == nil || errors.Is(err, driver.ErrRefused) {
 			t.Errorf("got %v, want an error that leaves the outcome open", err)
 		}
+	})
+}
+
+func TestASignOffReportsTheLossOfADetachedLease(t *testing.T) {
+	withScriptedMaster(t, func(t *testing.T, m *scriptedMaster, b driver.Backend) {
+		c, err := pawl.New(b, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		lease, err := c.Mutex("k").TryAcquire(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := lease.Detach(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		m.change(func() { m.id = "b" })
+		c.Close()
+		m.change(func() {
+			if want := []string{"lost"}; !slices.Equal(m.reports, want) {
+				t.Errorf("got the reports %q, want %q", m.reports, want)
+			}
+		})
 	})
 }
 

@@ -119,7 +119,7 @@ func (a *attendance) exchange(ctx context.Context, s *seat) error {
 // because many programs close only their pawl.Client, and exit.
 func (a *attendance) HolderClosed(holder ctxvalue.Holder) {
 	a.mu.Lock()
-	a.ledger.ForgetHolder(holder)
+	a.ledger.HolderClosed(holder)
 	a.mu.Unlock()
 	a.signOff(func() bool { return !a.ledger.InUse(a.now()) })
 }

@@ -183,7 +183,7 @@ func (a *attendance) greet(ctx context.Context, g *greeting) error {
 func (a *attendance) sendGreeting(ctx context.Context, g *greeting) (*reply, roll.CheckIn, error) {
 	s := g.seat
 	a.mu.Lock()
-	in := roll.CheckIn{Announced: a.longest, Sent: a.now()}
+	in := roll.CheckIn{Name: s.Next, Announced: a.longest, Sent: a.now()}
 	ago := in.Sent - s.Vouched
 	if g.toldNow {
 		ago = 0

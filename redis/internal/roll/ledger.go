@@ -11,12 +11,14 @@ type Claim struct {
 	Holder  any // who can renew the lease, or nil if that is another process
 
 	Sent, Answered time.Duration // of the last request that succeeded
+
+	orphaned bool // its holder has closed, but a detached lease lives on
 }
 
 // Expires returns until when the holder may rely on c.
 func (c Claim) Expires() time.Duration { return c.Sent + c.TTL }
 
-// current reports whether c still keeps its client on the roll. A longer lease is renewed at the [Pace],
+// current reports whether the client still answers for c. A longer lease is renewed at the [Pace],
 // unless nobody renews it through this client any more.
 func (c Claim) current(now time.Duration) bool { return now < c.Sent+min(c.TTL, LongestLease) }
 
@@ -103,11 +105,13 @@ func (l *Ledger) Forget(id string, now time.Duration) {
 	l.used = now
 }
 
-// ForgetHolder forgets the claims of a holder that has closed.
-func (l *Ledger) ForgetHolder(holder any) {
-	for id, c := range l.claims {
+// HolderClosed records that the claims of holder no longer keep the client on the roll. They stay in the
+// ledger, because a sign-off that reaches a new master must report a detached lease that is gone.
+func (l *Ledger) HolderClosed(holder any) {
+	for _, c := range l.claims {
 		if c.Holder == holder {
-			delete(l.claims, id)
+			c.Holder, c.orphaned = nil, true
+			l.put(c)
 		}
 	}
 }
@@ -145,7 +149,7 @@ func (l *Ledger) Has(id string) bool {
 	return has
 }
 
-// Current returns the claims that keep the client on the roll, and forgets all others.
+// Current returns the claims that the client still answers for, and forgets all others.
 func (l *Ledger) Current(now time.Duration) (claims []Claim) {
 	for id, c := range l.claims {
 		if c.current(now) {
@@ -160,7 +164,7 @@ func (l *Ledger) Current(now time.Duration) (claims []Claim) {
 // InUse reports whether the client has a claim, or a call in progress.
 func (l *Ledger) InUse(now time.Duration) bool {
 	for _, c := range l.claims {
-		if c.current(now) {
+		if c.current(now) && !c.orphaned {
 			return true
 		}
 	}

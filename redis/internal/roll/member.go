@@ -41,6 +41,7 @@ type Pause struct {
 
 // A CheckIn is a greeting that a master has accepted.
 type CheckIn struct {
+	Name      string // the one that the greeting put on the roll, or "" if it signed off
 	Master    string // "id:run"
 	Ticket    string
 	Seen      int64 // the server's time
@@ -128,9 +129,9 @@ func (m *Member) Suspend() { m.present = false }
 // CheckedIn records a greeting that the master has accepted. After a sign-off the client forgets the
 // master, because it is no witness of what happens there next.
 func (m *Member) CheckedIn(c CheckIn) {
-	if m.Next == "" {
-		*m = Member{}
+	if c.Name == "" {
+		*m = Member{Next: m.Next} // it may have joined again while the sign-off was in flight
 		return
 	}
-	*m = Member{CheckIn: c, Vouched: c.Sent, Entry: m.Next, Next: m.Next, present: true}
+	*m = Member{CheckIn: c, Vouched: c.Sent, Entry: c.Name, Next: c.Name, present: true}
 }

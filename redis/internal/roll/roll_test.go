@@ -93,6 +93,15 @@ func TestAnUnrenewedLongLeaseDoesNotKeepTheClientBusy(t *testing.T) {
 	}
 }
 
+func TestTheLeaseOfAClosedHolderIsDoubtedButKeepsNobodyOnTheRoll(t *testing.T) {
+	var l Ledger
+	l.Granted(l.Send("a", 0), Claim{ID: "a", Token: 7, TTL: 30 * s, Holder: "closed"}, 0)
+	l.HolderClosed("closed")
+	if inUse, doubted := l.InUse(1*s), l.Doubt(0, 1*s); inUse || len(doubted) != 1 {
+		t.Errorf("got in use %v and the doubted leases %+v, want false and one", inUse, doubted)
+	}
+}
+
 func TestAnnouncements(t *testing.T) {
 	for ttl, want := range map[time.Duration]time.Duration{2 * s: 30 * s, 45 * s: 45 * s, 60 * s: 60 * s, 61 * s: 30 * s, 24 * time.Hour: 30 * s} {
 		if got := Announcement(ttl, Pace); got != want {
@@ -104,7 +113,7 @@ func TestAnnouncements(t *testing.T) {
 func checkedIn(p Pause) *Member {
 	m := new(Member)
 	m.Join("me")
-	m.CheckedIn(CheckIn{Master: "1d:2", Seen: 100, Announced: 30 * s, Pause: p})
+	m.CheckedIn(CheckIn{Name: "me", Master: "1d:2", Seen: 100, Announced: 30 * s, Pause: p})
 	return m
 }
 
@@ -148,5 +157,15 @@ func TestASignOffForgetsTheMaster(t *testing.T) {
 	m.CheckedIn(CheckIn{Master: "1d:2", Seen: 200})
 	if m.Active() || m.Master != "" {
 		t.Errorf("got %+v, want the zero value", m)
+	}
+}
+
+func TestASignOffGivesNoTicketToAClientThatHasJoinedMeanwhile(t *testing.T) {
+	m := checkedIn(Pause{})
+	m.Leave()
+	m.Join("again")
+	m.CheckedIn(CheckIn{Master: "1d:2", Seen: 200, Announced: 30 * s})
+	if m.Admits(30*s, 0) || m.Entry != "" || m.Next != "again" {
+		t.Errorf("got %+v, want a member that has yet to greet", m)
 	}
 }
