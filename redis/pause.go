@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/redis/internal/roll"
 )
@@ -62,14 +64,58 @@ func (e *QuarantineError) Is(target error) bool {
 	return target == retry.ErrPassing
 }
 
-// PausedFor returns the shortest time for which the default quarantine goes on. It reports false for an
-// explicit one, which a try never waits for.
-func (e *QuarantineError) PausedFor() (time.Duration, bool) {
-	return e.atLeast, cmp.Or(e.why, explicit) != explicit
+// PausedFor returns for how long the default quarantine goes on. It reports false for an explicit one,
+// which a try never waits for.
+func (e *QuarantineError) PausedFor() (atLeast, atMost time.Duration, ok bool) {
+	return e.atLeast, e.Left, cmp.Or(e.why, explicit) != explicit
 }
 
 // errNameless means that a server can have no quarantine.
 var errNameless = errors.New("the server tells scripts no replication ID or run ID")
+
+// reportPauses answers q. key chooses the server, unless q is about all.
+func (a *attendance) reportPauses(ctx context.Context, q *ctxvalue.PauseQuery, key string) error {
+	lock := a.b.names.lock(key)
+	home, err := a.b.node.Home(ctx, lock)
+	if err != nil {
+		return err
+	}
+	lockOn := map[string]string{home: lock}
+	for slot := uint16(0); q.AllServers && a.b.sharded && slot < slotCount; slot++ {
+		name := a.b.names.inSlot("", slot)
+		if home, err := a.b.node.Home(ctx, name); err == nil {
+			lockOn[home] = name
+		}
+	}
+
+	var servers sync.WaitGroup
+	for _, lock := range lockOn {
+		servers.Go(func() {
+			if pause, _ := a.pauseOf(ctx, lock); pause != nil {
+				q.Report(pause)
+			} else if pause := a.b.explicitPause(ctx); pause != nil {
+				q.Report(pause)
+			}
+		})
+	}
+	servers.Wait()
+	return nil
+}
+
+// explicitPause returns the explicit quarantine that the marker records, if it still lasts.
+func (b *backend) explicitPause(ctx context.Context) *QuarantineError {
+	if b.quarantine == nil || b.marker() == "" || b.quarantine.Reseeded {
+		return nil
+	}
+	f, err := b.fetchFacts(ctx, keys{node: b.marker()}, "")
+	if err != nil {
+		return nil
+	}
+	if m, ok := parseMarker(f.marker); ok && m.until.After(f.now) {
+		return &QuarantineError{Left: m.until.Sub(f.now).Round(time.Millisecond)}
+	}
+	return nil
+}
 
 // pauseOf returns the pause of the master of lock, or nil. It changes nothing. Behind a sharding proxy it
 // sees only the first shard.

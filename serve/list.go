@@ -2,6 +2,7 @@ package serve
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -53,13 +54,19 @@ type listing struct {
 	Locks []claim `json:"locks"`
 	More  bool    `json:"more"`
 	Age   int64   `json:"age_ms"`
+
+	Paused string `json:"paused,omitempty"`
 }
 
 // json encodes v as a [listing], in chunks to be written in order. The claims are already encoded,
 // once for all viewers, so they are spliced between the brackets of an empty listing.
 func (v view) json() [][]byte {
 	more := slices.ContainsFunc(v, func(s *snapshot) bool { return s.more })
-	empty, _ := json.Marshal(listing{Locks: []claim{}, More: more, Age: v.age()}) // can't fail
+	paused := ""
+	for _, s := range v {
+		paused = cmp.Or(paused, s.paused)
+	}
+	empty, _ := json.Marshal(listing{Locks: []claim{}, More: more, Age: v.age(), Paused: paused}) // can't fail
 	end := bytes.IndexByte(empty, ']')
 	text := [][]byte{empty[:end]}
 	for _, s := range v {

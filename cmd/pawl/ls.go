@@ -46,12 +46,17 @@ takes an extra request per lock.`,
 			defer s.Close()
 			q := listing.Query{Prefix: prefix, Order: order, Limit: limit, Waiting: waiting, Whole: cmd.Flags().Changed("sort")}
 			if !asJSON {
-				return p.surveyed(s, p.survey(s).List(q))
+				if err := p.survey(s).List(q); err != nil {
+					return p.surveyed(s, err)
+				}
+				p.notePause(s, "")
+				return nil
 			}
 			result, err := p.survey(s).Collect(q)
 			if err != nil {
 				return p.surveyed(s, err)
 			}
+			p.notePause(s, "")
 			return p.printJSON(result)
 		},
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
 	"github.com/pawlock/pawl/cmd/pawl/internal/verify"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/internal/wire"
 )
 
@@ -35,7 +36,7 @@ between a grant and its use, delays or drops responses, and cuts connections. Th
   - no two clients relied on the same lock concurrently
   - tokens increased with each grant
   - a resource that checks tokens accepted no out-of-order write
-  - the store dropped no lock before it expired (allowed with a quarantine in the URL, because nobody else can
+  - the store dropped no lock before it expired (allowed with an explicit quarantine, because nobody else can
     acquire the lock then)
 
 pawl exits with 0 if all checks pass, and with 1 otherwise. If no renewal succeeds, it fails without a verdict.
@@ -72,7 +73,7 @@ failure may miss them all. Ctrl-C stops the test early and prints the results so
 			ctx := untilStopped()
 			again := func(lay func() *verify.Wire) (driver.Backend, error) { return s.openForAnotherClient(ctx, lay) }
 			r, err := verify.Run(ctx, verify.Config{
-				Connect: again, Forgets: s.target.Get(open.StoreOf(s.target).Forgets) != "", Clients: clients, Duration: duration,
+				Connect: again, Forgets: opening.Duration(s.target, open.StoreOf(s.target).Forgets) > 0, Clients: clients, Duration: duration,
 			})
 			if err != nil {
 				return p.inspectFailure(s, err)

@@ -19,9 +19,8 @@ const PausePoll = 100 * time.Millisecond
 type Pause interface {
 	error
 
-	// PausedFor returns the shortest time for which the pause goes on, and false if the error is no such
-	// pause after all.
-	PausedFor() (time.Duration, bool)
+	// PausedFor returns for how long the pause goes on. ok is false if the error is no such pause after all.
+	PausedFor() (atLeast, atMost time.Duration, ok bool)
 }
 
 // OutwaitsPause reports whether a call that has failed with err, and would end now, goes on instead. A
@@ -32,9 +31,19 @@ func OutwaitsPause(err error, waited time.Duration, patient bool) bool {
 	if !ok {
 		return false
 	}
-	atLeast, ok := pause.PausedFor()
+	atLeast, _, ok := pause.PausedFor()
 	if patient {
 		return ok && waited < longPatience
 	}
 	return ok && waited+atLeast+2*PausePoll < shortPatience
+}
+
+// PauseLeft returns how long the [Pause] in err may still last, or 0 if there is none.
+func PauseLeft(err error) time.Duration {
+	if pause, ok := errors.AsType[Pause](err); ok {
+		if _, atMost, ok := pause.PausedFor(); ok {
+			return atMost
+		}
+	}
+	return 0
 }

@@ -16,9 +16,10 @@
 //	pawl.lock.renew.margin      s          how much of the lease was left at a renewal: a small value is an early warning
 //	pawl.lock.renew.errors      {renewal}  renewals that failed
 //
-// [Telemetry.Backend] records this metric, with the attributes db.system.name and db.operation.name.
+// [Telemetry.Backend] records these metrics, with the attributes db.system.name and db.operation.name.
 //
 //	pawl.lock.store.duration    s          how long requests took. error.type: error if the store did not serve it
+//	pawl.lock.store.pauses      {pause}    pauses of Redis after a restart or failover. It has no operation
 //
 // There are two spans, both with the attribute pawl.lock.key. "lock acquire" covers the attempt
 // to acquire. "lock hold" lasts from the grant to the release or loss, and links to "lock
@@ -61,7 +62,7 @@ type Telemetry struct {
 
 	acquire, hold, margin, store metric.Float64Histogram
 	waiting, held                metric.Int64UpDownCounter
-	renewErrors                  metric.Int64Counter
+	renewErrors, pauses          metric.Int64Counter
 }
 
 // An openSpan is the span of a lease that is still held.
@@ -97,6 +98,8 @@ func New(opts *Options) *Telemetry {
 		margin:  duration("pawl.lock.renew.margin", "How much of the lease was left at a renewal."),
 		renewErrors: made(meter.Int64Counter("pawl.lock.renew.errors",
 			metric.WithDescription("Renewals that failed."), metric.WithUnit("{renewal}"))),
+		pauses: made(meter.Int64Counter("pawl.lock.store.pauses",
+			metric.WithDescription("Pauses after a restart or failover that delayed an acquire."), metric.WithUnit("{pause}"))),
 		store: duration("pawl.lock.store.duration", "How long requests to the store took."),
 	}
 }
@@ -119,7 +122,7 @@ func (t *Telemetry) Backend(b driver.Backend) driver.Backend {
 			attributes = append(attributes, errorType("error"))
 		}
 		t.store.Record(context.Background(), took.Seconds(), metric.WithAttributes(attributes...))
-	})
+	}, func() { t.pauses.Add(context.Background(), 1, metric.WithAttributes(store)) })
 }
 
 func errorType(name string) attribute.KeyValue { return attribute.String("error.type", name) }

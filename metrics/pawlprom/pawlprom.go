@@ -18,6 +18,7 @@
 // [Metrics.Backend] records the following metrics. The store label is the backend's name, such as
 // redis.
 //
+//	pawl_store_pauses_total{store}        pauses of Redis after a restart or failover
 //	pawl_store_up{store}                  1 if the store served the last request, else 0
 //	pawl_store_request_seconds{store,op}  how long requests took
 //
@@ -60,6 +61,7 @@ type Metrics struct {
 	lost, renewed    *prometheus.CounterVec
 	margin, requests *prometheus.HistogramVec
 	up               *prometheus.GaugeVec
+	pauses           *prometheus.CounterVec
 }
 
 // New returns a collector for you to register with Prometheus. Create only one per program.
@@ -89,6 +91,7 @@ func New(opts *Options) *Metrics {
 	m.renewed = counter("pawl_renew_total", "Renewals of locks.", "result")
 	m.margin = histogram("pawl_renew_margin_seconds", "How much of the lease was left at a renewal.", "class")
 	m.up = gauge("pawl_store_up", "1 if the store served the last request, else 0.", "store")
+	m.pauses = counter("pawl_store_pauses_total", "Pauses after a restart or failover that delayed an acquire.", "store")
 	m.requests = histogram("pawl_store_request_seconds", "How long requests to the store took.", "store", "op")
 	return m
 }
@@ -137,6 +140,9 @@ func (m *Metrics) class(key string) string {
 // Backend wraps b to measure its requests. Pass the result to [pawl.New].
 func (m *Metrics) Backend(b driver.Backend) driver.Backend {
 	store := b.Traits().Name
+	if b.Traits().Pace > 0 { // Prometheus sees no increase if a series first appears with the value 1
+		m.pauses.WithLabelValues(store)
+	}
 	return measure.Backend(b, func(op string, took time.Duration, served bool) {
 		up := 0.0
 		if served {
@@ -144,7 +150,7 @@ func (m *Metrics) Backend(b driver.Backend) driver.Backend {
 		}
 		m.up.WithLabelValues(store).Set(up)
 		m.requests.WithLabelValues(store, op).Observe(took.Seconds())
-	})
+	}, func() { m.pauses.WithLabelValues(store).Inc() })
 }
 
 // Observer returns the observer to set in [pawl.Options]. If next is not nil, every event is also

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/retry"
 )
 
 // maxClasses limits the number of key classes, including the class "other", because each class adds
@@ -164,20 +165,39 @@ func JoinObservers(first pawl.Observer, next *pawl.Observer) *pawl.Observer {
 //
 // Wait and List are not measured. Wait takes as long as someone else holds the lock, and List as long
 // as its caller reads the results.
-func Backend(b driver.Backend, done func(op string, took time.Duration, served bool)) driver.Backend {
-	return &backend{b, done}
+//
+// It calls paused once for each pause of the store that delays an acquire.
+func Backend(b driver.Backend, done func(op string, took time.Duration, served bool), paused func()) driver.Backend {
+	return &backend{Backend: b, done: done, paused: paused}
 }
 
 type backend struct {
 	driver.Backend // the methods that are not measured go directly to this backend
 	done           func(op string, took time.Duration, served bool)
+	paused         func()
+
+	mu        sync.Mutex
+	pauseEnds time.Time // guarded by mu: when the last pause ends, at the latest
 }
 
 func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	began := time.Now()
 	grant, err := b.Backend.Acquire(ctx, c)
 	b.answered("acquire", began, err)
+	if left := retry.PauseLeft(err); left > 0 && b.beginsPause(began, left) {
+		b.paused()
+	}
 	return grant, err
+}
+
+// beginsPause reports whether the pause that has refused a request is a new one. A grace that turns into
+// a full pause counts once.
+func (b *backend) beginsPause(sent time.Time, left time.Duration) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	isNew := sent.Sub(b.pauseEnds) > time.Second
+	b.pauseEnds = time.Now().Add(left)
+	return isNew
 }
 
 func (b *backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {

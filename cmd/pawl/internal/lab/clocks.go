@@ -57,8 +57,8 @@ func jumpIsNoticed(s *stage) {
 	if c.library == "" {
 		panic(skipped{"needs a C compiler and Linux, to set the clock of a single server: " + c.why.Error()})
 	}
-	a, wires := s.majority("A", nodes, nil)
-	b, _ := s.majority("B", nodes, nil)
+	a, wires := s.majority("A", nodes, unguarded())
+	b, _ := s.majority("B", nodes, unguarded())
 	account := s.account(nil)
 
 	wires[2].cut(s)

@@ -3,19 +3,16 @@
 package lab
 
 import (
-	"time"
-
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/redis"
-	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
 // failovers returns the scenarios in which the Redis master dies.
 func failovers() []Scenario {
 	return []Scenario{
 		{
-			Name: "failover", Title: "The master dies before its replica has the lock", Store: "Redis",
+			Name: "failover", Title: "The master dies before its replica has the lock, with quarantine=off", Store: "Redis",
 			Guarantee: "Exclusion", Predicted: []Anomaly{TwoHolders, LostUpdate}, play: failover,
 		},
 		{
@@ -27,17 +24,20 @@ func failovers() []Scenario {
 			Guarantee: "Durability", Predicted: []Anomaly{TwoHolders, LostUpdate}, play: failoverWaitOther,
 		},
 		{
-			Name: "failover-quarantine", Title: "The master dies before its replica has the lock, and the promoted replica waits before granting locks (quarantine)", Store: "Redis",
+			Name: "failover-quarantine", Title: "The master dies before its replica has the lock, and the promoted replica waits before granting locks, as by default", Store: "Redis",
 			Guarantee: "Exclusion", Predicted: []Anomaly{Unavailable}, play: failoverQuarantine,
 		},
 	}
 }
 
+// unguarded returns the options of the scenarios that show what Redis does by itself.
+func unguarded() *redis.Options { return &redis.Options{NoQuarantine: true} }
+
 func failover(s *stage) {
 	master := s.redis("master")
 	replica := s.replica("replica", master)
 	forA, forB := s.alias(master), s.alias(master)
-	a, b := s.client("A", forA.backend(nil), long), s.client("B", forB.backend(nil), long)
+	a, b := s.client("A", forA.backend(unguarded()), long), s.client("B", forB.backend(unguarded()), long)
 	account := s.account(nil)
 
 	replica.fallBehind(master)
@@ -71,9 +71,9 @@ func (r *server) fail() {
 func failoverWait(s *stage) {
 	master := s.redis("master")
 	replica := s.replica("replica", master)
-	acknowledged := &redis.Options{Durability: redis.Durability{Replicas: 1}}
+	acknowledged := &redis.Options{Durability: redis.Durability{Replicas: 1}, NoQuarantine: true}
 	forA := s.alias(master)
-	a, b := s.client("A", forA.backend(acknowledged), long), s.client("B", s.alias(replica).backend(nil), long)
+	a, b := s.client("A", forA.backend(acknowledged), long), s.client("B", s.alias(replica).backend(unguarded()), long)
 
 	replica.fallBehind(master)
 	a.attempt(driver.ErrRefused)
@@ -88,7 +88,7 @@ func failoverWait(s *stage) {
 func failoverWaitOther(s *stage) {
 	master := s.redis("master")
 	one, two := s.replica("replica-1", master), s.replica("replica-2", master)
-	acknowledged := &redis.Options{Durability: redis.Durability{Replicas: 1}}
+	acknowledged := &redis.Options{Durability: redis.Durability{Replicas: 1}, NoQuarantine: true}
 	forA, forB := s.alias(master), s.alias(master)
 	a, b := s.client("A", forA.backend(acknowledged), long), s.client("B", forB.backend(acknowledged), long)
 	account := s.account(nil)
@@ -109,10 +109,8 @@ func failoverWaitOther(s *stage) {
 func failoverQuarantine(s *stage) {
 	master := s.redis("master")
 	replica := s.replica("replica", master)
-	options := &redis.Options{Quarantine: &redis.Quarantine{MaxTTL: 2 * time.Second, Slack: 500 * time.Millisecond}}
-	s.must("skip the initial quarantine", redis.Bootstrap(s.ctx, adapter.NewNode(master.rdb), options))
-	forB := s.alias(master)
-	a, b := s.client("A", s.alias(master).backend(options), 2*time.Second), s.client("B", forB.backend(options), 2*time.Second)
+	forA, forB := s.alias(master), s.alias(master)
+	a, b := s.client("A", forA.backend(nil), long), s.client("B", forB.backend(nil), long)
 	account := s.account(nil)
 
 	replica.fallBehind(master)
@@ -120,10 +118,20 @@ func failoverQuarantine(s *stage) {
 	account.read("A", "")
 	master.fail()
 	replica.promote()
+	forA.Store(replica)
 	forB.Store(replica)
-	b.attempt(driver.ErrRefused)
 	a.awaitLoss()
-	s.record("A", Note, "could not renew, sees by its own clock that the lease has expired, and stops")
+	s.record("A", Note, "finds the new master without its lock, reports that, and stops")
+	b.attempt(driver.ErrRefused)
+	replica.skipPause()
 	b.attempt()
 	b.work(account, 5)
+}
+
+// skipPause ends the full pause of r, as an operator may when nobody holds a lock.
+func (r *server) skipPause() {
+	keys, err := r.rdb.Keys(r.s.ctx, "pawl.master:*").Result()
+	r.s.must("find the marker", err)
+	r.s.must("end the pause", r.rdb.Del(r.s.ctx, keys...).Err())
+	r.s.record(r.name, Note, "would wait until all earlier leases have expired. The lab skips that time")
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/quorum"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -15,14 +16,14 @@ import (
 func majorities() []Scenario {
 	return []Scenario{
 		{
-			Name: "redlock-restart", Title: "Redlock: one of three servers restarts without its data", Store: "Redis",
+			Name: "redlock-restart", Title: "Redlock: one of three servers restarts without its data, with quarantine=off", Store: "Redis",
 			Guarantee: "Exclusion", Predicted: []Anomaly{TwoHolders, LostUpdate},
-			play: func(s *stage) { forgets(s, nil) },
+			play: func(s *stage) { forgets(s, unguarded()) },
 		},
 		{
-			Name: "redlock-restart-quarantine", Title: "Redlock: one of three servers restarts without its data, and waits before granting locks (quarantine)", Store: "Redis",
+			Name: "redlock-restart-quarantine", Title: "Redlock: one of three servers restarts without its data, and waits before granting locks, as by default", Store: "Redis",
 			Guarantee: "Exclusion",
-			play:      func(s *stage) { forgets(s, &redis.Quarantine{MaxTTL: long}) },
+			play:      func(s *stage) { forgets(s, &redis.Options{}) },
 		},
 	}
 }
@@ -41,13 +42,14 @@ func (s *stage) servers(c *clocks) []*server {
 
 // majority adds a pawl client that uses Redlock on nodes. It also returns the client's wire to each
 // node.
-func (s *stage) majority(name string, nodes []*server, q *redis.Quarantine) (*client, []*wire) {
+func (s *stage) majority(name string, nodes []*server, o *redis.Options) (*client, []*wire) {
 	var seats []quorum.Node
 	var wires []*wire
 	for _, n := range nodes {
 		rdb := s.connect(n.addr)
-		b, err := redis.New(adapter.NewNode(rdb), &redis.Options{Quarantine: q})
+		b, err := redis.New(adapter.NewNode(rdb), o)
 		s.must("open "+n.name, err)
+		s.atEnd(func() { b.Close() })
 		w := &wire{Backend: b}
 		wires = append(wires, w)
 		seats = append(seats, quorum.Node{Name: n.name, Backend: w, Probe: adapter.Probe(rdb)})
@@ -58,15 +60,10 @@ func (s *stage) majority(name string, nodes []*server, q *redis.Quarantine) (*cl
 	return s.client(name, b, long), wires
 }
 
-func forgets(s *stage, q *redis.Quarantine) {
+func forgets(s *stage, o *redis.Options) {
 	nodes := s.servers(nil)
-	if q != nil {
-		for _, n := range nodes {
-			s.must("skip the initial quarantine", redis.Bootstrap(s.ctx, adapter.NewNode(n.rdb), &redis.Options{Quarantine: q}))
-		}
-	}
-	a, wires := s.majority("A", nodes, q)
-	b, _ := s.majority("B", nodes, q)
+	a, wires := s.majority("A", nodes, o)
+	b, _ := s.majority("B", nodes, o)
 	account := s.account(nil)
 
 	wires[2].cut(s)
@@ -75,9 +72,11 @@ func forgets(s *stage, q *redis.Quarantine) {
 	nodes[1].crash()
 	nodes[1].begin()
 	s.record("n2", Note, "dies, and restarts without its data")
-	if q != nil {
-		b.attempt(pawl.ErrHeld)
-		a.learn() // only n1 still has A's lock, which is not a majority
+	if !o.NoQuarantine {
+		a.awaitLoss() // only n1 still has A's lock, which is not a majority
+		s.record("A", Note, "finds n2 without its lock, reports that, and stops")
+		b.attempt(pawl.ErrHeld, driver.ErrRefused)
+		_ = a.lease.Release(s.ctx) // it only repeats the loss
 		b.attempt()
 		b.work(account, 5)
 		return

@@ -51,6 +51,7 @@ func (s *stage) redisWith(env []string, name string, args ...string) *server {
 	r.env = env
 	r.rdb = s.connect(r.addr)
 	r.begin()
+	_ = r.rdb.FlushDB(s.ctx).Err() // a flushed server skips the grace of a new one. A replica rejects this
 	s.report.Servers = append(s.report.Servers, fmt.Sprintf("%s: %s on %s", name, r.version(), r.addr))
 	s.join(r)
 	return r

@@ -17,6 +17,7 @@ export function List({ where, go, page, now, store }) {
 		${host ? html`<p><a href="?">← All locks</a></p><h2 id="title" tabindex="-1">Held by <bdi>${visible(host)}</bdi></h2>`
 			: html`<h2 id="title" tabindex="-1" class="unseen">Held locks</h2>`}
 		<${Search} where=${where} go=${go} found=${locks && locks.length}/>
+		${page && page.paused && html`<p class="quarantine" role="status">New locks wait, because ${page.paused}.</p>`}
 		<section class="card">
 			${!locks ? html`<p class="empty">Loading…</p>`
 				: !locks.length ? html`<p class="empty">${page.more ? "This partial list has no matching lock" : host ? `${visible(host)} holds no lock` : "Nobody holds a lock"}${prefix && ` whose key begins with “${visible(prefix)}”`}${store.prefixes && ", among the keys that you have access to"}.</p>`

@@ -14,7 +14,7 @@ import (
 // a redis:// URL, and those with replica-announced no.
 func (e *exam) findUnannounced(ctx context.Context, servers []*server) {
 	master := servers[0]
-	mayBeExclusive := e.quarantined() > 0 && master.enforced() > 0
+	mayBeExclusive := e.guarded() && master.enforced() > 0
 	if !e.sentinels() && !mayBeExclusive {
 		return // their settings would change no answer
 	}
