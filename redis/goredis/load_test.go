@@ -86,7 +86,7 @@ func TestACallCostsTheSameWithTenAndTenThousandWaiting(t *testing.T) {
 		}
 		for range 3 {
 			// A new client has to learn the server's clock before it can send a deadline.
-			fresh := newClient(t, s.Addr)
+			fresh := newClient(t, s.Addr).withoutRoll(t)
 			call("first acquire of a client, refused", func() error {
 				ctx, cancel := context.WithTimeout(t.Context(), patience)
 				defer cancel()

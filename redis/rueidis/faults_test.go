@@ -76,6 +76,9 @@ func TestAServerThatIsDownAtFirstIsFoundLater(t *testing.T) {
 	}
 	s.Start()
 	polltest.Until(t, "it is found again", func() bool { _, err := c.Inspect(t.Context(), "k", 1); return err == nil })
+	c.Close() // it was on the roll, so it has started the full pause
+	s.Do("FLUSHALL")
+	c = newClientOf(t, node, nil)
 	c.release(t, c.must(t, c.mutex("k")))
 	hangUp()
 	if _, err := c.Acquire(t.Context(), c.mutex("k")); !errors.Is(err, driver.ErrClosed) {
