@@ -25,6 +25,7 @@ type releaseIn struct {
 type renewed struct {
 	Left   int64   `json:"left_ms"`
 	Notice *notice `json:"notice"`
+	Within int64   `json:"renew_within_ms,omitempty"`
 }
 
 type gone struct {
@@ -110,7 +111,8 @@ func (h *Handler) renew(ctx context.Context, u user, in handleIn) answer {
 	case err != nil:
 		return h.storeFailed("renew", c.Key, err, "The lock's expiry is unchanged: try again until it expires")
 	}
-	return answer{http.StatusOK, renewed{lasts(leased(grant, of.TTL, of.Every), 0), noticeOf(grant.Notice)}}
+	left := lasts(leased(grant, of.TTL, of.Every), 0)
+	return answer{http.StatusOK, renewed{left, noticeOf(grant.Notice), h.renewWithin(left)}}
 }
 
 // release releases a claim, whether it holds the key or is still queued.

@@ -53,7 +53,10 @@ export interface Connection extends Socket {
     masterOf(slot: number): string | undefined;
     /** Closes the connection to that master, and reloads the slots. */
     disconnect(slot: number): void;
+    reload(): void;
   };
+  /** Reports whether the TCP handshake is still incomplete. Only a connection to a single server has it. */
+  dialing?(): boolean;
 }
 
 export interface Subscriber extends Socket {

@@ -11,6 +11,8 @@ export interface Request {
   slot: number;
   /** When it times out, on the clock of `now`. No acquire is sent after that. */
   end: number;
+  /** No caller waits for it, so it does not keep the process alive. */
+  background?: boolean;
 }
 
 export function describe({ op, call }: Pick<Request, "op" | "call">): string {
@@ -19,8 +21,8 @@ export function describe({ op, call }: Pick<Request, "op" | "call">): string {
 
 export class Timeout extends Error {}
 
-/** Settles like promise, unless the request times out or is cancelled first. Its timer keeps the process alive. */
-export function inTime<T>({ end, call }: Request, promise: Promise<T>, turns = 1): Promise<T> {
+/** Settles like promise, unless the request times out or is cancelled first. A caller's timer keeps the process alive. */
+export function inTime<T>({ end, call, background }: Request, promise: Promise<T>, turns = 1): Promise<T> {
   return new Promise((resolve, reject) => {
     const stop = (): void => {
       stopTimeout();
@@ -30,7 +32,7 @@ export function inTime<T>({ end, call }: Request, promise: Promise<T>, turns = 1
       stop();
       reject(error);
     };
-    const stopTimeout = responseTimeout(() => fail(new Timeout("Redis did not respond in time")), Math.max(Math.ceil(end - now()), 1), { turns });
+    const stopTimeout = responseTimeout(() => fail(new Timeout("Redis did not respond in time")), Math.max(Math.ceil(end - now()), 1), { turns, ref: !background });
     const stopListening = call.signal?.onAbort(() => fail(new Error("the request was cancelled")));
     promise.then((value) => {
       stop();

@@ -1,7 +1,7 @@
 import { now } from "../timers.js";
 
 const READING_LIFE = 10_000; // A reading of the server's clock gets old, because clocks drift and are adjusted.
-const CHECK_LIFE = 60_000; // The check is repeated, because settings change while clients run.
+export const CHECK_LIFE = 60_000; // The check is repeated, because settings change while clients run.
 
 /** What one connection knows of one server. See redis/clock.go. */
 export class ServerState {

@@ -2,15 +2,18 @@
 // server: see serve/waiter.go, serve/lease.go and serve/hold.go.
 import { PawlError } from "../errors.js";
 import { isOverrun } from "../period.js";
-import { heldError } from "../protocol.js";
+import { heldError, pausedFor } from "../protocol.js";
 import type { Answers, Call, Grant, Requests, Store } from "../store.js";
-import { now } from "../timers.js";
+import { now, sleep } from "../timers.js";
 import { AT_ONCE_WITHOUT_SOCKETS, Queues } from "../turns.js";
+import type { Notice } from "../types.js";
+import { type Admission, ANY_SERVER, Attendance } from "./attendance.js";
 import { Backend, type Settings } from "./backend.js";
 import type { Library } from "./library.js";
 import { namer, type Namer, type Names } from "./names.js";
 import { ageOf, downgraded, type Held, holders, integer } from "./replies.js";
 import { describe, type Request, SCRIPT_TIMEOUT } from "./request.js";
+import { PACE } from "./roll.js";
 import { Runner } from "./runner.js";
 import { checkKey, MAX_TTL, StoredClaim, UNLIMITED } from "./stored-claim.js";
 import { Alarm, Wakeups } from "./wakeups.js";
@@ -18,6 +21,8 @@ import { Alarm, Wakeups } from "./wakeups.js";
 const DRIFT = 0.01; // the fraction by which the client's and the server's clock rates may differ
 const ROUNDING = 2; // a safety margin for rounded times, in milliseconds
 const SHOWN_HOLDERS = 1000;
+const PAUSE_PATIENCE = 3000; // how long even a try waits for a pause that may be about to end: see internal/retry/pause.go
+const PAUSE_POLL = 100;
 
 /** A store that runs pawl's scripts on its own connections, with the settings of the application's Redis client. */
 export class RedisStore implements Store {
@@ -32,8 +37,10 @@ export class RedisStore implements Store {
   readonly #runner: Runner;
   readonly #wakeups: Wakeups;
   readonly #backend: Backend;
+  readonly #attendance?: Attendance;
   readonly #namer: Namer;
   readonly #maxTtl: number;
+  readonly #renewWithin?: number;
 
   constructor(library: Library, settings: Settings) {
     this.name = library.address;
@@ -41,9 +48,11 @@ export class RedisStore implements Store {
     this.#library = library;
     this.#namer = namer(settings.prefix);
     this.#maxTtl = settings.quarantineMs || MAX_TTL;
+    this.#renewWithin = settings.noQuarantine ? undefined : (PACE * 2) / 3;
     this.#runner = new Runner(library);
     this.#wakeups = new Wakeups(library);
     this.#backend = new Backend(this.#runner, settings, this.#wakeups.channel);
+    if (!settings.noQuarantine) this.#attendance = new Attendance(this.#runner, settings);
   }
 
   async acquire(fields: Requests["acquire"], call: Call): Promise<Grant> {
@@ -62,17 +71,28 @@ export class RedisStore implements Store {
       for (;;) {
         request.end = Math.min(now() + SCRIPT_TIMEOUT, callEnd);
         const server = this.#backend.checkedServer(request) ?? await this.#backend.checkServer(request, claim.names);
-        const sent = now();
-        request.end = Math.min(sent + attemptTimeout, callEnd);
-        let held: Held | undefined;
-        if (!(await this.#backend.take(request, claim, server))) {
+        let sent = 0;
+        const attempt = async (admission: Admission): Promise<Held | undefined> => {
+          sent = now();
+          request.end = Math.min(sent + attemptTimeout, callEnd);
+          if (await this.#backend.take(request, claim, server, admission)) return undefined;
           alarm.due = Infinity;
           if (queue) this.#wakeups.alarms.set(claim.id, alarm);
-          held = await this.#backend.acquire(request, claim, fields.label, server, queue);
+          return this.#backend.acquire(request, claim, fields.label, server, queue, admission);
+        };
+        let held: Held | undefined;
+        try {
+          held = await (this.#attendance?.admit(request, claim, attempt) ?? attempt(ANY_SERVER));
+        } catch (error) {
+          const atLeast = pausedFor(error);
+          const endsSoon = now() + (atLeast ?? Infinity) + 2 * PAUSE_POLL < Math.min(began + PAUSE_PATIENCE, callEnd);
+          if (atLeast === undefined || !(now() < waitEnd || endsSoon)) throw error;
+          await sleep(endsSoon ? PAUSE_POLL : Math.min(5 * PAUSE_POLL, waitEnd - now()), { signal: call.signal });
+          continue;
         }
         noteResponse(call);
         // The lease counts from when the winning attempt was sent.
-        if (!held) return { token: BigInt(claim.token), left_ms: lasts(claim.ttl, sent - began), waited_ms: Math.floor(sent - began), handle: claim };
+        if (!held) return { token: BigInt(claim.token), left_ms: lasts(claim.ttl, sent - began), waited_ms: Math.floor(sent - began), handle: claim, renew_within_ms: this.#renewWithin };
         if (sent >= waitEnd) throw heldError(`${describe(request)}: ${describeHeld(held)}`, [held.holder], isOverrun(claim.every, held.holder));
         const master = this.#runner.openLink?.connection.cluster?.masterOf(request.slot);
         // Retry within a third of the TTL, because the place in the queue expires unless it is refreshed.
@@ -85,6 +105,7 @@ export class RedisStore implements Store {
 
   async withdraw(fields: Requests["withdraw"], call: Call): Promise<object> {
     const claim = StoredClaim.forRequest(fields, this.#namer, this.#maxTtl);
+    this.#attendance?.release(claim);
     await this.#backend.release(newRequest("withdraw", call, claim.names), claim, 0);
     return noteResponse(call);
   }
@@ -95,14 +116,16 @@ export class RedisStore implements Store {
     const request = newRequest("renew", call, claim.names, claim.ttl / 3);
     const ttl = Math.max(claim.ttl, claim.every && await this.#restOfPeriod(request, claim));
     if (ttl > this.#maxTtl) throw new PawlError(`${describe(request)}: the lock's TTL or period is above the limit of ${this.#maxTtl} ms. Give all clients the same quarantine`);
-    const notice = await this.#backend.renew(request, claim, ttl);
+    const renew = (): Promise<Notice | undefined> => this.#backend.renew(request, claim, ttl);
+    const notice = await (this.#attendance?.extend(request, claim, ttl, renew) ?? renew());
     noteResponse(call);
-    return { left_ms: lasts(claim.ttl, 0), notice };
+    return { left_ms: lasts(claim.ttl, 0), notice, renew_within_ms: this.#renewWithin };
   }
 
   async release({ handle, retry }: Requests["release"], call: Call): Promise<object> {
     const claim = StoredClaim.forHandle(handle, this.#namer);
     const request = newRequest("release", call, claim.names);
+    this.#attendance?.release(claim);
     if (claim.weight > 1) {
       // Another process may have resumed this lock from its handle, and downgraded it to a lower weight. The lock then
       // belongs to that process, and the old handle must not release it. Read the current weight from the master, because a
@@ -123,10 +146,15 @@ export class RedisStore implements Store {
     return { holders: holders(request, reply) };
   }
 
-  close(): void {
-    if (--this.users > 0) return;
-    this.#wakeups.close();
-    this.#runner.close();
+  close(): void | Promise<void> {
+    if (--this.users > 0) return undefined;
+    const isUnused = (): boolean => this.users === 0; // A new client may take over the store during the sign-off.
+    const disconnect = (): void => {
+      if (!isUnused()) return;
+      this.#wakeups.close();
+      this.#runner.close();
+    };
+    return this.#attendance?.signOff(isUnused)?.then(disconnect) ?? disconnect();
   }
 
   /**
