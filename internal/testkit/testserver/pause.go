@@ -24,3 +24,21 @@ func (r *Redis) SkipPauses() {
 		}
 	}()
 }
+
+// beginPauses writes into each marker that locks were lost, and that the pause ends in ARGV[1] seconds.
+const beginPauses = `local markers = redis.call('KEYS', '*pawl.master:*')
+local ends = redis.call('TIME')[1] + ARGV[1] .. '000000'
+for _, marker in ipairs(markers) do
+  local paused = string.gsub(redis.call('GET', marker), '^(%S+ %d+ %d+) %d+(.*) %a+$', '%1 ' .. ends .. '%2 lost')
+  redis.call('SET', marker, paused, 'KEEPTTL')
+end
+return #markers`
+
+// Pause starts a pause of the default quarantine, for clients that connect from now on. An earlier
+// client must have taken a lock.
+func (r *Redis) Pause(d time.Duration) {
+	r.t.Helper()
+	if r.Do("EVAL", beginPauses, 0, int(d.Seconds())) == int64(0) {
+		r.t.Fatal("no client has left a marker on " + r.Addr)
+	}
+}

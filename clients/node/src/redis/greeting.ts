@@ -41,7 +41,7 @@ export async function greet(seats: Seats, seat: Seat, request: Request): Promise
       const seen = integer(request, time);
       const checkIn: CheckIn = { master: String(master), ticket: String(seats.runner.sharded ? master : ticket), seen, announced, sent, answered: now() };
       const local = (at: unknown): number => checkIn.answered + (integer(request, at) - seen) / 1000;
-      if (why) checkIn.pause = { earliest: local(earliest), latest: local(latest), why: String(why) };
+      if (typeof why === "string" && why) checkIn.pause = { earliest: local(earliest), latest: local(latest), why };
       checkIn.pause = explicitPause(seats, local(born), checkIn) ?? checkIn.pause;
 
       const home = seats.homeOf(seat.slot); // The roll follows a failover.

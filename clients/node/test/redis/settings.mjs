@@ -236,9 +236,8 @@ if (isIORedis) {
     assert.throws(() => new Client(hidden), /^TypeError: this version of ioredis hides.*URL needs the pawl binary/);
   });
 
-  test("a cluster takes no quarantine without a hash tag, and shows no password", async (t) => {
+  test("a cluster's errors show no password", async (t) => {
     const cluster = new library.Cluster([`redis://:hunter2@${env.CLOSED}`], { lazyConnect: true });
-    assert.throws(() => new Client(cluster, { quarantineMs: 60_000 }), /^TypeError: a quarantine.*"lock:\{app\}:".*moves the locks/);
     await assert.rejects(cycle(clientOf(t, cluster, { retryMs: 0 }), "k", { waitMs: 0 }), ({ message }) => message.includes(env.CLOSED) && !message.includes("hunter2"));
   });
 }

@@ -24,7 +24,6 @@ func TestAQuarantineOnACluster(t *testing.T) {
 		{"long enough", three, "", "120s", doctor.Unsure},
 		{"too short", three, "", "119s", doctor.No},
 		{"hidden timeout", three, limited, "119s", doctor.Unsure},
-		{"too short for any timeout", three, limited, "30s", doctor.No},
 		{"one shard", one, "", "120s", doctor.No},
 		{"one shard, without CLUSTER INFO", one, limited, "120s", doctor.No},
 	} {
@@ -37,14 +36,10 @@ func TestAQuarantineOnACluster(t *testing.T) {
 		}
 	}
 
-	master := three.Master("{a}")
-	master.Do("SET", "pawl.node:lock:{a}:", "abc 1 1 1 121000000 120000 1000 ")
-	r := examine(t, "redis+cluster://"+three.Nodes[0].Addr+"?prefix=lock:{a}:")
-	do := expect(t, r, "REDIS-QUARANTINE", doctor.Warn)
-	if where := r.Where(of(r, "REDIS-QUARANTINE")); where != master.Addr || do != "add quarantine=2m0s to the URL" {
-		t.Errorf("a URL that bypasses the marker: got %q for %s, want the others' quarantine for %s", do, where, master.Addr)
-	}
-	if got := exclusion(r, doctor.Failover); got != doctor.No {
-		t.Errorf("a URL that bypasses the marker: got exclusion %v after a failover, want no", got)
+	for query, want := range map[string]doctor.Answer{"": doctor.Yes, "?quarantine=off": doctor.No} {
+		r := examine(t, "redis+cluster://"+three.Nodes[0].Addr+query)
+		if failover, partition := exclusion(r, doctor.Failover), exclusion(r, doctor.Partition); failover != want || partition != doctor.No {
+			t.Errorf("%q: got exclusion %s after a failover and %s over a partition, want %s and no", query, failover, partition, want)
+		}
 	}
 }

@@ -84,7 +84,7 @@ func TestTwoRedisMastersBehindOneAddress(t *testing.T) {
 			t.Errorf("%s: got exclusion %s, want none", r.Store, got)
 		}
 	}
-	probeFails(t, "redis://blind:p@"+two, "two masters") // without INFO
+	probeFails(t, "redis://blind:p@"+two+"?quarantine=off", "two masters") // without INFO
 	expect(t, soon(t, "redis://"+testserver.StartRoundRobin(t, a, a), "PROBE", doctor.Pass, probing), "REDIS-ROLE", doctor.Pass)
 
 	narrow := testserver.StartRedis(t, testserver.RedisOptions{Args: strings.Fields("--user default on nopass ~other:* &* +@all -eval")})

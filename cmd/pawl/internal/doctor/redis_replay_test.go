@@ -23,7 +23,8 @@ func TestTheDefaultUserMustBeAbleToReplayLocks(t *testing.T) {
 			t.Parallel()
 			s := testserver.StartRedis(t, testserver.RedisOptions{Version: c.version, Args: strings.Fields(
 				"--appendonly yes --appendfsync always --user locker on >secret ~* &* +@all --user default on nopass " + c.permissions)})
-			r := examine(t, "redis://locker:secret@"+s.Addr)
+			url := "redis://locker:secret@" + s.Addr + "?quarantine=off"
+			r := examine(t, url)
 			if got := exclusion(r, doctor.Restart); (got == doctor.Yes) != c.survives {
 				t.Errorf("got exclusion after a restart %s", got)
 			}
@@ -33,7 +34,7 @@ func TestTheDefaultUserMustBeAbleToReplayLocks(t *testing.T) {
 			}
 			_, advice, _ := strings.Cut(expect(t, r, "REDIS-AOF", doctor.Warn), ": ")
 			run(t, s, advice)
-			expect(t, examine(t, "redis://locker:secret@"+s.Addr), "REDIS-AOF", doctor.Pass)
+			expect(t, examine(t, url), "REDIS-AOF", doctor.Pass)
 		})
 	}
 }

@@ -13,10 +13,11 @@ import (
 func TestMinReplicasToWrite(t *testing.T) {
 	t.Parallel()
 	const yes, no, pass, warn = doctor.Yes, doctor.No, doctor.Pass, doctor.Warn
+	const patient = "?dial_timeout=1m&read_timeout=1m"
 	for _, c := range []struct {
 		values              string // see startWithMinReplicas
 		version             string
-		exclusion, liveness doctor.Answer // in a partition, and after a failover
+		exclusion, liveness doctor.Answer // in a partition behind one address, and after a failover
 		status              doctor.Status
 		advice              string
 	}{
@@ -39,8 +40,12 @@ func TestMinReplicasToWrite(t *testing.T) {
 		t.Run(strings.TrimSpace(c.values+" "+c.version), func(t *testing.T) {
 			t.Parallel()
 			s := startWithMinReplicas(t, c.version, strings.Fields(c.values))
-			r := examine(t, s.URL()+"?quarantine=60s&dial_timeout=1m&read_timeout=1m")
-			if e, l := exclusion(r, doctor.Partition), livenessAfterFailover(r); e != c.exclusion || l != c.liveness {
+			r := examine(t, s.URL()+patient)
+			if got := exclusion(r, doctor.Partition); got != yes {
+				t.Errorf("with the sentinels' URL: got exclusion %s, want yes", got)
+			}
+			direct := examine(t, "redis://"+s.Servers[0].Addr+patient)
+			if e, l := exclusion(direct, doctor.Partition), livenessAfterFailover(r); e != c.exclusion || l != c.liveness {
 				t.Errorf("got exclusion %s and liveness %s, want %s and %s", e, l, c.exclusion, c.liveness)
 			}
 			if do := expect(t, r, "REDIS-REPLICAS", c.status); !strings.Contains(do, c.advice) {

@@ -23,6 +23,7 @@ func TestWhatIsToBeDoneMendsTheServer(t *testing.T) {
 			t.Errorf("a server in order: got %+v, want it to pass", f)
 		}
 	}
+	url += "?quarantine=off" // or the disk's settings would not matter
 	const cost = " (this slows all writes; if the server has other data too, see REDIS-QUARANTINE instead)"
 	for _, test := range []struct {
 		id     string
@@ -69,15 +70,17 @@ func TestExclusionAfterARestartTakesTheDiskOrAQuarantine(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	url := "redis://" + s.Addr
+	off := url + "?quarantine=off"
 	for _, test := range []struct {
 		set, url         string
 		want, exclusive  doctor.Answer
 		durable, another doctor.Answer
 	}{
-		{"appendonly no", url, doctor.No, doctor.No, doctor.No, doctor.Yes},
+		{"appendonly no", off, doctor.No, doctor.No, doctor.No, doctor.Yes},
+		{"appendonly no", url, doctor.Yes, doctor.Yes, doctor.No, doctor.Yes},
 		{"appendonly no", url + "?quarantine=30s", doctor.Yes, doctor.Yes, doctor.No, doctor.Yes},
-		{"appendonly yes appendfsync everysec", url, doctor.No, doctor.No, doctor.No, doctor.Yes},
-		{"appendfsync always", url, doctor.Yes, doctor.Yes, doctor.Yes, doctor.Yes},
+		{"appendonly yes appendfsync everysec", off, doctor.No, doctor.No, doctor.No, doctor.Yes},
+		{"appendfsync always", off, doctor.Yes, doctor.Yes, doctor.Yes, doctor.Yes},
 		{"maxmemory 1gb maxmemory-policy allkeys-lru", url, doctor.No, doctor.No, doctor.Yes, doctor.No},
 	} {
 		run(t, s, "CONFIG SET "+test.set)
@@ -185,8 +188,8 @@ func TestKeysAndScriptsOfOthers(t *testing.T) {
 	s.Do("CONFIG", "RESETSTAT")
 	expect(t, examine(t, url), "REDIS-SCRIPT-CACHE", doctor.Pass)
 	for _, k := range s.Do("KEYS", "*").([]any) {
-		if k != "lock:mine" && !strings.HasPrefix(k.(string), "pawl.fence:{lock:pawl-doctor/") && !strings.HasPrefix(k.(string), "pawl.done:{lock:pawl-doctor/") {
-			t.Errorf("got the key %v after the examinations, want none but the last token of the probe", k)
+		if k != "lock:mine" && !strings.HasPrefix(k.(string), "pawl.master:") && !strings.HasPrefix(k.(string), "pawl.fence:{lock:pawl-doctor/") && !strings.HasPrefix(k.(string), "pawl.done:{lock:pawl-doctor/") {
+			t.Errorf("got the key %v after the examinations, want none but the marker and the last token of the probe", k)
 		}
 	}
 }

@@ -43,7 +43,7 @@ func startAsDocumented(t *testing.T) (s *testserver.Sentinel, url string) {
 	page, err := os.ReadFile("../../../../docs/guides/redis-production.md")
 	noError(t, err)
 	m := regexp.MustCompile("(?s)## Sentinel.*?```conf\n(.*?)\n```.*?```conf\nsentinel monitor mymaster MASTER_IP 6379 2\n(.*?)\n```" +
-		`.*?pawl doctor --url '(\S+)' --ttl 45s --require exclusive\n`).FindStringSubmatch(string(page))
+		`.*?pawl doctor --url (redis\+sentinel\S+) --ttl 45s --require exclusive\n`).FindStringSubmatch(string(page))
 	if m == nil {
 		t.Fatal("the page lacks the Sentinel settings, or the doctor's command")
 	}
@@ -54,8 +54,7 @@ func startAsDocumented(t *testing.T) (s *testserver.Sentinel, url string) {
 	awaitReplication(t, s.Servers[0], "min_slaves_good_slaves:2", 1)
 	url = strings.Replace(m[3], "s1:26379,s2:26379,s3:26379", strings.Join(s.Addrs(), ","), 1)
 	noFailure(t, verdict(t, url, "REDIS-FAILOVER", doctor.Pass, "exclusive", doctor.Yes, ttl(45*time.Second)))
-	unquarantined, _, _ := strings.Cut(url, "?")
-	verdict(t, unquarantined, "REDIS-REPLICAS", doctor.Pass, "fencing", doctor.Yes)
+	verdict(t, url, "REDIS-REPLICAS", doctor.Pass, "fencing", doctor.Yes)
 	runOnAll(t, s.Sentinels, "SENTINEL SET mymaster down-after-milliseconds 600000")
 	return s, url
 }

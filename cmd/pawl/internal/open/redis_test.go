@@ -93,9 +93,11 @@ func TestSentinels(t *testing.T) {
 		}
 	}
 	keys := s.Servers[0].Do("EVAL", "redis.call('SELECT', 2) return redis.call('KEYS', '*')", 0).([]any)
-	keys = slices.DeleteFunc(keys, func(key any) bool { return strings.HasPrefix(key.(string), "pawl.done:") })
+	keys = slices.DeleteFunc(keys, func(key any) bool {
+		return strings.HasPrefix(key.(string), "pawl.done:") || strings.HasPrefix(key.(string), "pawl.master:")
+	})
 	if len(keys) != 1 {
-		t.Errorf("database 2: got %q beside the receipts, want the fence of a lock", keys)
+		t.Errorf("database 2: got %q beside the receipts and the marker, want the fence of a lock", keys)
 	}
 	for url, want := range map[string]string{
 		"rediss+sentinel://locker:MARKER@" + servers + "/" + s.Name + query:                                           "WRONGPASS",
@@ -130,9 +132,9 @@ func TestSocketsAndUsers(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{Socket: true, Args: []string{
 		"--user", "locker", "on", ">p@#/1", "~*", "&*", "+@all", "--user", "default", "off"}})
 	for _, url := range []string{
-		"unix://locker:p@#%2F1@" + s.Socket,
-		"redis+unix://locker:p@#%2F1@" + s.Socket + "?db=3",
-		"redis://locker:p@#%2F1@" + s.Addr,
+		"unix://locker:p@#%2F1@" + s.Socket + "?quarantine=off",
+		"redis+unix://locker:p@#%2F1@" + s.Socket + "?db=3&quarantine=off",
+		"redis://locker:p@#%2F1@" + s.Addr + "?quarantine=off",
 	} {
 		if err := use(t, url); err != nil {
 			t.Errorf("%s: %v", url, err)
@@ -156,12 +158,12 @@ func TestAQuorumOfServers(t *testing.T) {
 			n.Password = fmt.Sprint("p", i)
 		}
 	}
-	if err := use(t, "redlock://"+strings.Join(hosts, ","), passwords); err != nil {
+	if err := use(t, "redlock://"+strings.Join(hosts, ",")+"?quarantine=off", passwords); err != nil {
 		t.Errorf("a quorum of three: %v", err)
 	}
 	dead := testserver.StartProxy(t, hosts[2])
 	dead.Refuse()
-	if err := refusedQuorum(t, "redlock://"+strings.Join(append(hosts[:2:2], dead.Addr), ","), passwords); !strings.Contains(err.Error(), "configuration") {
+	if err := refusedQuorum(t, "redlock://"+strings.Join(append(hosts[:2:2], dead.Addr), ",")+"?quarantine=off", passwords); !strings.Contains(err.Error(), "configuration") {
 		t.Errorf("other servers than before: got %v, want that the configuration is another", err)
 	}
 	for i := range 2 {

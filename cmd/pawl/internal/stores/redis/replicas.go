@@ -33,8 +33,8 @@ func (e *exam) replicas(s *server) {
 		e.Found(redisReplicas, doctor.Warn, s.name, e.replicaAdvice(n), "min-replicas-to-write requires every replica: if one fails, the server rejects all locks")
 	case e.sharded():
 		e.Found(redisReplicas, doctor.Pass, s.name, "", "%s; a master that is cut off from most masters stops granting locks within 1.5 times cluster-node-timeout", count)
-	case e.sentinels() && e.guarded():
-		e.Found(redisReplicas, doctor.Pass, s.name, "", "%s; clients with a Sentinel URL stop trusting a master that is cut off", count)
+	case required == 0 && e.sentinels() && e.guarded():
+		e.Found(redisReplicas, doctor.Warn, s.name, e.replicaAdvice(n), "%s; this URL is safe, but a Redis client that you create yourself keeps trusting a master that has lost its replicas", count)
 	case required == 0:
 		e.Found(redisReplicas, doctor.Warn, s.name, e.replicaAdvice(n), "%s; a master that loses its replicas continues to grant the same locks as its successor", count)
 	case s.config == nil && required < half(n):
