@@ -1,0 +1,69 @@
+package clients
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/internal/testkit/testserver"
+)
+
+// eachRedisClient plays a scene with a private server, and with each Redis library of Node.
+func eachRedisClient(t *testing.T, play func(redisScene)) {
+	t.Parallel()
+	for _, flavour := range []string{"go", "ioredis", "node-redis"} {
+		t.Run(flavour, func(t *testing.T) {
+			t.Parallel()
+			play(newRedisScene(t, flavour, testserver.RedisOptions{}))
+		})
+	}
+}
+
+func TestAfterARestartTheHolderIsToldBeforeARivalIsGranted(t *testing.T) {
+	eachRedisClient(t, func(s redisScene) {
+		holder, rival := s.start().hold("k", "ttl", short), s.start()
+		s.redis.Kill()
+		s.redis.Start()
+		rival.hold("k", "ttl", short)
+		select {
+		case <-holder.told:
+		default:
+			s.Error("the rival has the lock, and the holder was not told")
+		}
+	})
+}
+
+// The pause does not cover so long a lease, so its holder must notice without waiting for its TTL.
+func TestARestartIsNoticedWithALongTTL(t *testing.T) {
+	t.Parallel()
+	for _, flavour := range []string{"threads", "asyncio", "node", "ioredis", "node-redis"} {
+		t.Run(flavour, func(t *testing.T) {
+			t.Parallel()
+			redis := testserver.StartRedis(t, testserver.RedisOptions{})
+			holder := startWorker(t, flavour, object{"url": "redis://" + redis.Addr}).hold("k", "ttl", 3_600_000)
+			redis.Kill()
+			redis.Start()
+			holder.wantLoss()
+		})
+	}
+}
+
+func TestAPauseSaysWhyAndForHowLong(t *testing.T) {
+	eachRedisClient(t, func(s redisScene) {
+		s.warm()
+		s.redis.Pause(time.Hour)
+		text := s.start().ask("k", "ttl", long, "wait", 0).want("UnavailableError")
+		if !strings.Contains(text, "in quarantine for ") || !strings.Contains(text, "has lost writes") {
+			s.Errorf("got %q, want the pause and its reason", text)
+		}
+		s.wantNoLock()
+	})
+}
+
+func TestNodeCanOptOutOfTheQuarantine(t *testing.T) {
+	t.Parallel()
+	s := newRedisScene(t, "ioredis", testserver.RedisOptions{})
+	s.warm()
+	s.redis.Pause(time.Hour)
+	s.start("noQuarantine", true).hold("k", "ttl", long, "wait", 0).leave()
+}
