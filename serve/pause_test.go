@@ -1,0 +1,54 @@
+package serve_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/ctxvalue"
+	"github.com/pawlock/pawl/internal/testkit/backendtest"
+	"github.com/pawlock/pawl/memory"
+)
+
+// A pacedStore wants a renewal every 10 s, as Redis does. It reports pause to operators, unless that is nil.
+type pacedStore struct {
+	driver.Backend
+	pause error
+}
+
+func (s pacedStore) Traits() driver.Traits {
+	traits := s.Backend.Traits()
+	traits.Pace = 10 * time.Second
+	return traits
+}
+
+func (s pacedStore) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
+	if q := ctxvalue.PauseAsked(ctx); q != nil && s.pause != nil {
+		q.Report(s.pause)
+	}
+	return s.Backend.Inspect(ctx, key, limit)
+}
+
+func TestALongLeaseIsToldToRenewAtTheStoresPace(t *testing.T) {
+	h := newHandler(t, pacedStore{Backend: memory.New(nil)}, nil)
+	grant := want(t, 200, h, "POST", "/v1/acquire", object{"key": "k", "ttl_ms": 3_600_000})
+	renewal := want(t, 200, h, "POST", "/v1/renew", object{"handle": grant["handle"]})
+	if grant["renew_within_ms"] != 10_000.0 || renewal["renew_within_ms"] != 10_000.0 {
+		t.Errorf("got %v and %v, want renew_within_ms of 10 s in both", grant, renewal)
+	}
+}
+
+func TestAPauseIsInTheErrorAndInTheListing(t *testing.T) {
+	pause := backendtest.Pause(time.Minute)
+	b := &backendtest.Faulty{Backend: pacedStore{memory.New(nil), pause}}
+	h := newHandler(t, b, nil)
+	if text, _ := want(t, 200, h, "GET", "/v1/locks", nil)["paused"].(string); !strings.Contains(text, pause.Error()) {
+		t.Errorf("got the pause %q in the listing, want %q", text, pause)
+	}
+	b.Fail(pause)
+	if got := want(t, 503, h, "POST", "/v1/acquire", object{"key": "k"}); got["paused_ms"] != 60_000.0 {
+		t.Errorf("got %v, want paused_ms of a minute", got)
+	}
+}
