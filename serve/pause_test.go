@@ -12,7 +12,7 @@ import (
 	"github.com/pawlock/pawl/memory"
 )
 
-// A pacedStore wants a renewal every 10 s, as Redis does. It reports pause to operators, unless that is nil.
+// A pacedStore has the pace of Redis. It reports pause to operators, unless that is nil.
 type pacedStore struct {
 	driver.Backend
 	pause error
@@ -20,7 +20,7 @@ type pacedStore struct {
 
 func (s pacedStore) Traits() driver.Traits {
 	traits := s.Backend.Traits()
-	traits.Pace = 10 * time.Second
+	traits.Pace = 30 * time.Second
 	return traits
 }
 
@@ -35,8 +35,8 @@ func TestALongLeaseIsToldToRenewAtTheStoresPace(t *testing.T) {
 	h := newHandler(t, pacedStore{Backend: memory.New(nil)}, nil)
 	grant := want(t, 200, h, "POST", "/v1/acquire", object{"key": "k", "ttl_ms": 3_600_000})
 	renewal := want(t, 200, h, "POST", "/v1/renew", object{"handle": grant["handle"]})
-	if grant["renew_within_ms"] != 10_000.0 || renewal["renew_within_ms"] != 10_000.0 {
-		t.Errorf("got %v and %v, want renew_within_ms of 10 s in both", grant, renewal)
+	if grant["renew_within_ms"] != 20_000.0 || renewal["renew_within_ms"] != 20_000.0 {
+		t.Errorf("got %v and %v, want renew_within_ms of 20 s in both", grant, renewal)
 	}
 }
 
