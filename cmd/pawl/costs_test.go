@@ -32,12 +32,14 @@ var ordinaryCosts = []struct {
 	run   cost // of one pawl run on a new key, in a store that has been used before
 	idle  cost // of an open client that has released its lock, in idleTime
 }{
-	{"Redis", meteredRedis, cost{1, 1, 4}, cost{}},
+	// On each Redis server, four or five writes are for the lock. The others are for the quarantine: a
+	// greeting, one beat and the sign-off.
+	{"Redis", meteredRedis, cost{1, 1, 12}, cost{}},
 	// Three of the logins compare the listed sentinels, and also confirm the master.
-	{"Sentinel", meteredSentinel, cost{8, 8, 4}, cost{}},
+	{"Sentinel", meteredSentinel, cost{8, 8, 12}, cost{}},
 	// Three of the logins compare the listed seeds.
-	{"Cluster", meteredCluster, cost{5, 5, 4}, cost{}},
-	{"Redlock", meteredRedlock, cost{3, 3, 15}, cost{}},
+	{"Cluster", meteredCluster, cost{5, 5, 10}, cost{}},
+	{"Redlock", meteredRedlock, cost{3, 3, 39}, cost{}},
 	// etcd's library connects to each host.
 	{"etcd", meteredEtcd, cost{3, 1, 4}, cost{}},
 	// A client that stays open asks its server for the tickTime, once.
@@ -52,7 +54,8 @@ var ordinaryCosts = []struct {
 }
 
 const (
-	jobTime  = 500 * time.Millisecond // lets a client finish what it does in the background
+	jobTime  = 750 * time.Millisecond // lets a client finish what it does in the background; on Redis it has one beat
+	quietIn  = 3 * time.Second        // a client of Redis stays on the roll for 2 s after its last lock
 	slowTime = 200 * time.Millisecond // after that, a client begins to try other addresses
 	idleTime = 12 * time.Second       // the table does not show a slower timer
 
@@ -166,7 +169,7 @@ func (m meter) idle() (measurement, error) {
 		m.t.Fatal(err)
 	}
 	polltest.Until(m.t, "the client has released its lock, or has failed", func() bool { return said.String() != "" })
-	time.Sleep(jobTime)
+	time.Sleep(quietIn)
 	before := m.since(cost{})
 	for range idleTime / jobTime { // in steps, so that a freeze of the tap makes the measurement slow
 		time.Sleep(jobTime)
@@ -174,7 +177,7 @@ func (m meter) idle() (measurement, error) {
 	c := m.since(before)
 	input.Close()
 	err = cmd.Wait()
-	return m.result(c, time.Since(began)-jobTime-idleTime, err, said.String())
+	return m.result(c, time.Since(began)-quietIn-idleTime, err, said.String())
 }
 
 func (m meter) result(c cost, overhead time.Duration, err error, output string) (measurement, error) {

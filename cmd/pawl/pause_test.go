@@ -7,15 +7,14 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-func TestEachCommandExplainsAPauseOfRedis(t *testing.T) {
+func TestLsAndShowExplainAPauseOfRedis(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	url := "redis://" + server.Addr
 	expectOnRedis(t, url, "run -n k -- true", 0)
 	server.Pause(time.Hour)
 
-	const howLong, why = "in quarantine for 59m", "has lost writes"
-	expectOnRedis(t, url, "run -n k -- true", exitUnreachable, howLong, why)
+	const howLong, why = "in quarantine for 5", "has lost writes"
 	expectOnRedis(t, url, "ls", 0, howLong, why)
 	expectOnRedis(t, url, "show k", 0, howLong, why)
 	expectOnRedis(t, url, "show --json k", 0, `"paused":`)

@@ -92,7 +92,7 @@ func settingCases() []settingCase {
 		{"password-command", "cat password", withStore, logIn, succeeded},
 		{"log-format", "json", all, `export PAWL_COLOR=pink; subject`, `"message":"[^\n]*PAWL_COLOR`},
 		{"color", "always", []string{"ls", "lab run"}, `subject`, `\x1b\[`},
-		{"color", "always", []string{"doctor"}, `subject --url "$REDIS&password=sesame"`, `\x1b\[`},
+		{"color", "always", []string{"doctor"}, `subject --url "$REDIS&password=sesame&quarantine=off"`, `\x1b\[`},
 		{"color", "always", []string{"verify"}, `start contend verify --duration 1h; contested; kill -TERM $!; wait; cat log`, `\x1b\[`},
 		{"color", "always", jobs, loseLock, `\x1b\[[0-9;]+mLOCK LOST`},
 		{"ttl", "2h", []string{"run"}, `JOB='pawl show k --json' subject`, `"ttl_ms":7200000`},

@@ -187,7 +187,7 @@ func TestOpenDropsTheNewlineAfterAPassword(t *testing.T) {
 
 func TestTheDoctorWarnsOfRedis6(t *testing.T) {
 	t.Parallel()
-	url := "redis://" + testserver.StartRedis(t, testserver.RedisOptions{Version: "6.2"}).Addr
+	url := "redis://" + testserver.StartRedis(t, testserver.RedisOptions{Version: "6.2"}).Addr + "?quarantine=off"
 	code, out := ask(t, url, "doctor", "--probe")
 	if code != 0 || !strings.Contains(out, "WARN     REDIS-VERSION") {
 		t.Errorf("got %d, want 0 and a warning: %s", code, out)

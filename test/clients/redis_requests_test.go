@@ -71,7 +71,7 @@ func transcript(s redisScene, options []any) (lines []string, slow bool) {
 	}
 
 	for _, c := range s.proxy.drain() {
-		if c.name == "rights.lua" { // It follows a clock.
+		if c.is("rights.lua", "greet.lua", "beat.lua") { // They follow a clock.
 			continue
 		}
 		line := strings.Join(append([]string{c.name, c.sum}, c.words[2:]...), " | ")
@@ -103,6 +103,7 @@ var varyingParts = []struct {
 }{
 	{regexp.MustCompile(`[^ |]+/[0-9a-f]{32}\.(0[34])?\d+`), "ID$1"},
 	{regexp.MustCompile(`pawl:wake:[0-9a-f]{32} \| [^ ]+:\d+`), "CHANNEL | LABEL"},
+	{regexp.MustCompile(`[0-9a-f]{16}:[0-9a-f]{8}\b`), "MASTER"},
 	{regexp.MustCompile(`\b\d{16}\b`), "TIME"},
 	{regexp.MustCompile(`\b7[12]\d{5}\b`), "REST"},
 	{regexp.MustCompile(`(pawl\.done:[^|]*):[^:|]+ \|`), "$1 |"},

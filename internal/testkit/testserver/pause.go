@@ -27,9 +27,9 @@ func (r *Redis) SkipPauses() {
 
 // beginPauses writes into each marker that locks were lost, and that the pause ends in ARGV[1] seconds.
 const beginPauses = `local markers = redis.call('KEYS', '*pawl.master:*')
-local ends = redis.call('TIME')[1] + ARGV[1] .. '000000'
+local ends, longest = redis.call('TIME')[1] + ARGV[1] .. '000000', ARGV[1] .. '000000'
 for _, marker in ipairs(markers) do
-  local paused = string.gsub(redis.call('GET', marker), '^(%S+ %d+ %d+) %d+(.*) %a+$', '%1 ' .. ends .. '%2 lost')
+  local paused = string.gsub(redis.call('GET', marker), '^(%S+ %d+ %d+) %d+ %d+(.*) %a+$', '%1 ' .. ends .. ' ' .. longest .. '%2 lost')
   redis.call('SET', marker, paused, 'KEEPTTL')
 end
 return #markers`

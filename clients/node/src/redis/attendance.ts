@@ -3,7 +3,7 @@
 import { UnavailableError } from "../errors.js";
 import { GoneError, paused, unavailable } from "../protocol.js";
 import { now } from "../timers.js";
-import type { Settings } from "./backend.js";
+import type { Settings } from "./settings.js";
 import { Beats, inTurn } from "./beats.js";
 import { greet, left, MAX_REPEATS } from "./greeting.js";
 import { ignore } from "./library.js";

@@ -22,10 +22,11 @@ export async function greet(seats: Seats, seat: Seat, request: Request): Promise
   for (let i = 0; i < MAX_REPEATS; i++) {
     const sent = now();
     const announced = seats.longest;
+    const name = seat.next;
     // A holder with a long TTL has only just been told, so the pause must count from now.
     const ago = longestLost > LONGEST_LEASE ? 0 : Math.floor((sent - seat.vouched) * 1000);
     const args = [
-      seat.last?.master ?? "", seat.last?.seen ?? 0, ago, announced * 1000, seat.entry, seat.next,
+      seat.last?.master ?? "", seat.last?.seen ?? 0, ago, announced * 1000, seat.entry, name,
       checked, longestLost > 0 ? "lost" : "", seats.home(seat.home).met,
     ];
     const [code, time, master, ...rest] = list(request, await seats.runner.run(request, "greet", seat.keys, args));
@@ -39,7 +40,7 @@ export async function greet(seats: Seats, seat: Seat, request: Request): Promise
     if (code === CHECKED_IN) {
       const [ticket, born, earliest, latest, why] = rest;
       const seen = integer(request, time);
-      const checkIn: CheckIn = { master: String(master), ticket: String(seats.runner.sharded ? master : ticket), seen, announced, sent, answered: now() };
+      const checkIn: CheckIn = { name, master: String(master), ticket: String(seats.runner.sharded ? master : ticket), seen, announced, sent, answered: now() };
       const local = (at: unknown): number => checkIn.answered + (integer(request, at) - seen) / 1000;
       if (typeof why === "string" && why) checkIn.pause = { earliest: local(earliest), latest: local(latest), why };
       checkIn.pause = explicitPause(seats, local(born), checkIn) ?? checkIn.pause;

@@ -142,6 +142,8 @@ export interface Pause {
 
 /** A greeting that a master has accepted. seen is the server's time, in microseconds. */
 export interface CheckIn {
+  /** The name that the greeting put on the roll, or "" if it signed off. */
+  name: string;
   master: string;
   ticket: string;
   seen: number;
@@ -215,13 +217,16 @@ export class Member {
   }
 
   checkedIn(checkIn: CheckIn): void {
-    if (this.next === "") {
+    if (checkIn.name === "") {
+      const { next } = this; // It may have joined again while the sign-off was in flight.
       this.reset();
+      this.next = next;
       return;
     }
     this.last = checkIn;
     this.vouched = checkIn.sent;
-    this.entry = this.next;
+    this.entry = checkIn.name;
+    this.next = checkIn.name;
     this.#present = true;
     this.#mustGreet = false;
   }

@@ -1,6 +1,6 @@
 // What a client knows of the rolls of the default quarantine. See redis/attendance.go.
 import type { Cancellation } from "../cancellation.js";
-import type { Settings } from "./backend.js";
+import type { Settings } from "./settings.js";
 import { rollKeys } from "./names.js";
 import { Ledger, Member, PACE } from "./roll.js";
 import type { Runner } from "./runner.js";

@@ -8,13 +8,14 @@ import { now, sleep } from "../timers.js";
 import { AT_ONCE_WITHOUT_SOCKETS, Queues } from "../turns.js";
 import type { Notice } from "../types.js";
 import { type Admission, ANY_SERVER, Attendance } from "./attendance.js";
-import { Backend, type Settings } from "./backend.js";
+import { Backend } from "./backend.js";
 import type { Library } from "./library.js";
 import { namer, type Namer, type Names } from "./names.js";
 import { ageOf, downgraded, type Held, holders, integer } from "./replies.js";
 import { describe, type Request, SCRIPT_TIMEOUT } from "./request.js";
 import { PACE } from "./roll.js";
 import { Runner } from "./runner.js";
+import type { Settings } from "./settings.js";
 import { checkKey, MAX_TTL, StoredClaim, UNLIMITED } from "./stored-claim.js";
 import { Alarm, Wakeups } from "./wakeups.js";
 

@@ -1,0 +1,8 @@
+/** The options of a client on Redis, with their defaults filled in. */
+export interface Settings {
+  prefix: string;
+  /** The explicit quarantine, or 0. */
+  quarantineMs: number;
+  noQuarantine: boolean;
+  allowEviction: boolean;
+}
