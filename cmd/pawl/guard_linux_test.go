@@ -58,6 +58,25 @@ func TestSIGKILLToPawlKillsTheWholeJob(t *testing.T) {
 	}
 }
 
+func TestAKilledStepsGuardSparesTheOtherSteps(t *testing.T) {
+	t.Parallel()
+	const script = `cd "$1"; exec >/dev/null 2>&1; pawl acquire k --ttl 1h --handle-file h
+		step() { pawl run k --handle-file h --pgroup same -c "$1"; }
+		step 'sleep 600 & echo $! >server'
+		step 'sleep 600 & echo $! >killed; kill -KILL $PPID; wait'
+		step 'sleep 1'`
+	dir := t.TempDir()
+	if ws := startBash(t, fileURL(t), script, dir).wait(); ws != 0 {
+		t.Errorf("got wait status %#x of the next step, want 0", ws)
+	}
+	server, killed := awaitPID(t, dir, "server"), awaitPID(t, dir, "killed")
+	polltest.Until(t, "the end of the killed step", func() bool { return !alive(killed) })
+	if !alive(server) {
+		t.Error("got no server of the earlier step")
+	}
+	_ = exec.Command("sh", "-c", `kill "$0"`, server).Run()
+}
+
 func TestTheGuardNeedsNoShell(t *testing.T) {
 	t.Parallel()
 	if !hasNamespaces() {

@@ -17,26 +17,25 @@ const sweepWord = "kill-unlocked-job"
 
 // sweepCommand returns the command with which a guard kills the processes outside the command's group,
 // as under timeout or at a terminal.
-func sweepCommand() []string {
+func sweepCommand(markVariable string) []string {
 	self, err := os.Executable()
 	if err != nil {
 		return nil // without /proc, it would find no process either
 	}
-	return []string{self, sweepWord, strconv.Itoa(sessionOf(0)), strconv.FormatUint(processClock(), 10)}
+	return []string{self, sweepWord, strconv.Itoa(sessionOf(0)), markVariable}
 }
 
 // Sweep reports whether args are those with which a guard starts this program. If so, it waits for the
 // death of the guard's parent, and kills the processes of its command.
 //
 // They belong to init by now, so only their environment shows where they came from. A daemon in
-// another session is spared, and so is a process that an earlier step has left under the same lock.
+// another session is spared.
 func Sweep(args []string) bool {
 	if len(args) != 3 || args[0] != sweepWord {
 		return false
 	}
 	session, _ := strconv.Atoi(args[1])
-	since, _ := strconv.ParseUint(args[2], 10, 64)
-	mark := MarkVariable + "=" + os.Getenv(MarkVariable)
+	mark := args[2] + "=" + os.Getenv(args[2])
 	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM)
 	killGroupAtEOF(os.Stdin)
 
@@ -46,7 +45,7 @@ func Sweep(args []string) bool {
 	for empty := 0; empty < enoughEmptyLists && time.Now().Before(deadline); empty++ {
 		inSession, _ := listProcessesIf(func(pid int) bool { return sessionOf(pid) == session })
 		for _, p := range inSession {
-			if p.started >= since && slices.Contains(readStrings(p.PID, "environ"), mark) {
+			if slices.Contains(readStrings(p.PID, "environ"), mark) {
 				p.signal(syscall.SIGKILL)
 				empty = 0
 			}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 )
@@ -43,7 +44,8 @@ func startGuard(mark string) *guard {
 
 	// In a session of its own, the guard survives a SIGKILL to this process's group.
 	attr := &syscall.ProcAttr{Dir: "/", Env: []string{mark}, Files: []uintptr{r.Fd(), closed, closed}, Sys: &syscall.SysProcAttr{Setsid: true}}
-	sweep := sweepCommand()
+	variable, _, _ := strings.Cut(mark, "=")
+	sweep := sweepCommand(variable)
 	pid, _, err := syscall.StartProcess("/bin/sh", append([]string{"sh", "-c", guardScript, "pawl-guard"}, sweep...), attr)
 	if err != nil && sweep != nil { // an image may have no shell
 		pid, _, err = syscall.StartProcess(sweep[0], sweep, attr)

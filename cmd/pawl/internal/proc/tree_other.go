@@ -34,7 +34,7 @@ func ignored(s os.Signal) bool { return signal.Ignored(s) }
 
 func parentOf(int) (parent int, known bool) { return 0, false }
 
-func sweepCommand() []string { return nil }
+func sweepCommand(string) []string { return nil }
 
 func readStrings(int, string) []string { return nil }
 
