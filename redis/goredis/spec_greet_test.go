@@ -33,6 +33,7 @@ type greetTest struct {
 	marker string         // "" for none
 	roll   map[string]int // the last beats
 	absent []string       // those of roll that are absent
+	first  string         // a client whose first greeting arrives just before
 
 	known         string
 	seen, ago     int
@@ -87,6 +88,8 @@ func greetTests() []greetTest {
 		{name: "a witness that comes after the full pause changes nothing", marker: ours, roll: map[string]int{"you": -1}, known: oldMaster, seen: -900, ago: 900, entry: "me", checked: newMaster, on: "you me"},
 		{name: "a late copy of a first greeting is no check-in", marker: calling, roll: map[string]int{"me": -6}, absent: []string{"me"}, want: "absent 0 26", on: "!me"},
 		{name: "but it is once all leases have expired", marker: ours, roll: map[string]int{"me": -32}, absent: []string{"me"}, on: "me"},
+		{name: "a late copy of a first greeting replaces no lost beat", first: "me", known: oldMaster, seen: -2, ago: 2, entry: "me", checked: newMaster, want: "lost 31 31", on: "me"},
+		{name: "a first greeting vouches for itself", marker: ours, first: "me", known: newMaster, entry: "me", on: "me"},
 		{name: "an empty restart with a witness", known: oldMaster, seen: -2, ago: 2, entry: "me", checked: newMaster, want: "lost 31 31", on: "me"},
 
 		{name: "after a flush a client looks for its leases", info: longUp, known: newMaster, seen: -1, entry: "me", want: "look"},
@@ -127,6 +130,12 @@ func TestGreetFollowsItsSpecification(t *testing.T) {
 
 			info := fmt.Sprintf("true, %q", strings.ReplaceAll(test.info+anyMaster, " ", "\r\n"))
 			source := strings.Replace(readScript(t, "greet"), "pcall(redis.pcall, 'INFO', section)", info, 1)
+			if test.first != "" {
+				err := rdb.Eval(t.Context(), stopped(source, now), []string{"marker", "roll"}, "", 0, 0, 30_000_000, "", test.first, "", "", "").Err()
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
 			reply, err := rdb.Eval(t.Context(), stopped(source, now), []string{"marker", "roll"},
 				test.known, seen, test.ago*1e6, max(test.longest, 30)*1e6, test.entry, next, test.checked, test.says, "").Slice()
 			if err != nil {

@@ -8,7 +8,8 @@
 -- all earlier leases have expired: the full pause.
 --
 -- KEYS[1]  marker  string: the master and its pause, see roll/marker.lua
--- KEYS[2]  roll    sorted set: the time of each client's last greeting or beat, negated while it is absent
+-- KEYS[2]  roll    sorted set: the time of each client's last greeting or beat, negated while it is
+--                  absent. The time of its first greeting ends in .5
 -- KEYS[3]  lock    optional, with the next four: the keys of rights.lua. The script then runs that
 --                  check too, which saves a round trip
 -- KEYS[4]  line    see rights.lua
@@ -61,7 +62,7 @@ local function greet()
     for i = 1, #members, 2 do
       local beat = math.abs(members[i + 1])
       newest = math.max(newest, beat)
-      call('ZADD', roll, format('%.0f', -beat), members[i])
+      call('ZADD', roll, format('%.1f', -beat), members[i])
     end
     return newest
   end
@@ -76,7 +77,10 @@ local function greet()
   if not markerisours or knowsanother then include 'roll/succession.lua' end
 
   -- 2. A client of an earlier master is a witness. If its last write is gone, so may be a whole client.
-  local intact = math.abs(call('ZSCORE', roll, entry) or 0) >= seen
+  -- A newer write implies that one, unless it is a late copy of the first greeting, which any master takes.
+  local written = math.abs(call('ZSCORE', roll, entry) or 0)
+  local islatecopy = written % 1 > 0 and written > seen + 1
+  local intact = written >= seen and not islatecopy
   if replaced and (not intact or report == 'lost') then
     m.since = math.max(m.since, now - ago)
     local interrupts = m.ends <= now and now < allexpired()
@@ -93,7 +97,8 @@ local function greet()
   if checksin and entry ~= nextentry then call('ZREM', roll, entry) end
   -- The first greeting of an absent client may be a late copy, and the client may have had leases since.
   local overdue = known == '' and now < allexpired() and tonumber(call('ZSCORE', roll, nextentry) or 0) < 0
-  if checksin and nextentry ~= '' and not overdue then call('ZADD', roll, format('%.0f', now), nextentry) end
+  local score = format(known == '' and '%.0f.5' or '%.0f', now)
+  if checksin and nextentry ~= '' and not overdue then call('ZADD', roll, score, nextentry) end
 
   -- 4. Forget the silent, and after the full pause the absent too. Wherever this write survives, all
   -- their writes do.
