@@ -66,7 +66,8 @@ func (j *Job) waitForWorkers() ([]proc.Process, error) {
 			}
 			if waited >= silentWait && !told {
 				told = true
-				j.noteLeftovers(working, "waiting up to "+plain.Duration(proc.LeftoverLimit)+" before releasing the lock")
+				j.Note("note: %s; waiting up to %s before releasing the lock (--leftovers=%s). To leave a server running, pass --leftovers warn",
+					stillRunning(working), plain.Duration(proc.LeftoverLimit), j.Leftovers)
 			}
 		}
 

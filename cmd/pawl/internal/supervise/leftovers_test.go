@@ -34,7 +34,7 @@ func TestTheLockIsHeldForLeftoversUpToALimit(t *testing.T) {
 	}{
 		{name: "daemon"},
 		{name: "logger", works: 100 * time.Millisecond, held: 100 * time.Millisecond},
-		{name: "worker", works: 2 * time.Second, held: 2 * time.Second, says: "waiting up to 2m"},
+		{name: "worker", works: 2 * time.Second, held: 2 * time.Second, says: "waiting up to 2m before releasing the lock (--leftovers=auto). To leave a server running, pass --leftovers warn"},
 		{name: "server", works: time.Hour, held: 2 * time.Minute, want: ErrLeftovers, says: "--leftovers warn"},
 		{name: "server at --max-runtime", works: time.Hour, maxRuntime: time.Minute, held: time.Minute, want: ErrLeftovers, says: "pid 7 worker"},
 		{name: "server of a step", works: time.Hour, step: true},
