@@ -50,7 +50,7 @@ func (c *Client) acquireMarker(ctx context.Context, h handle.Handle) (*Lease, er
 	case retry.Blocked(err):
 		return nil, retry.ErrBlocked
 	case errors.Is(err, ErrHeld):
-		return nil, fmt.Errorf("the handle is already resumed: %w", err)
+		return nil, fmt.Errorf("the handle is already resumed: %w. If that process has died, acquire the lock again", err)
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, ErrInvalid):
 		return nil, nil
 	}

@@ -55,7 +55,8 @@ export class Marker {
       if (error instanceof LoginError) throw error;
       if (error instanceof LockHeldError) {
         const who = error.holder?.label ? ` by ${error.holder.label}` : "";
-        throw withHolder(new LockHeldError(`${what}: the handle is already resumed${who}`), error.holder);
+        const advice = "If that process has died, acquire the lock again";
+        throw withHolder(new LockHeldError(`${what}: the handle is already resumed${who}. ${advice}`), error.holder);
       }
       this.#isPossible = false;
     }

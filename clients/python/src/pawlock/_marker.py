@@ -55,7 +55,10 @@ class Marker:
         except LockHeldError as held:
             self._may_be_stored = False
             who = f" by {held.holder.label}" if held.holder and held.holder.label else ""
-            error = LockHeldError(f"resume {self._lock_key!r}: the handle is already resumed{who}")
+            error = LockHeldError(
+                f"resume {self._lock_key!r}: the handle is already resumed{who}. "
+                "If that process has died, acquire the lock again"
+            )
             error.holder = held.holder
             raise error from None
         except GoneError:  # An earlier try was granted, and has expired.
