@@ -3,6 +3,7 @@ package redis_test
 import (
 	"context"
 	"errors"
+	"io"
 	"slices"
 	"sync"
 	"testing"
@@ -23,6 +24,8 @@ type scriptedMaster struct {
 	left    time.Duration // what left.lua reports for each lease
 	reports []string      // of each check-in with a master that the client did not know
 	sent    []string      // the names of the scripts
+	lacks   bool          // renewals find their lease gone
+	deaf    bool          // beats and greetings fail
 	during  func()        // runs once, before the reply to an acquire
 }
 
@@ -42,6 +45,9 @@ func (m *scriptedMaster) EvalSHA(_ context.Context, sha string, keys []string, a
 		}
 	}
 	m.sent = append(m.sent, name)
+	if m.deaf && (name == "greet.lua" || name == "beat.lua") {
+		return nil, io.ErrUnexpectedEOF
+	}
 	switch name {
 	case "greet.lua":
 		if len(keys) > 2 {
@@ -53,6 +59,9 @@ func (m *scriptedMaster) EvalSHA(_ context.Context, sha string, keys []string, a
 	case "left.lua":
 		return []any{m.id, m.left.Milliseconds()}, nil
 	case "renew.lua":
+		if m.lacks {
+			return []any{int64(-1), now, "deleted"}, nil
+		}
 		return now, nil
 	case "take.lua", "leave.lua":
 		return int64(0), nil
@@ -159,6 +168,32 @@ func TestASignOffReportsTheLossOfADetachedLease(t *testing.T) {
 		m.change(func() {
 			if want := []string{"lost"}; !slices.Equal(m.reports, want) {
 				t.Errorf("got the reports %q, want %q", m.reports, want)
+			}
+		})
+	})
+}
+
+func TestALoserStaysOnTheRollThoughItLearnsOfThePauseLate(t *testing.T) {
+	withScriptedMaster(t, func(t *testing.T, m *scriptedMaster, b driver.Backend) {
+		c := mutex()
+		g, err := b.Acquire(t.Context(), c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.change(func() { m.id, m.until, m.lacks, m.deaf = "b", time.Now().Add(time.Minute), true, true })
+		time.Sleep(time.Millisecond)
+		c.Grant = g
+		if _, err := b.Renew(t.Context(), c); !errors.Is(err, driver.ErrLost) {
+			t.Fatalf("got %v, want a loss", err)
+		}
+		time.Sleep(5 * time.Second)
+		m.change(func() { m.deaf = false })
+		time.Sleep(5 * time.Second)
+		m.change(func() { m.sent = nil })
+		time.Sleep(time.Second)
+		m.change(func() {
+			if len(m.sent) == 0 {
+				t.Error("got no beat during the pause, want the client on the roll")
 			}
 		})
 	})

@@ -90,6 +90,8 @@ func (a *attendance) exchange(ctx context.Context, s *seat) error {
 		s.Member, active = roll.Member{}, false
 	case s.Stays(idle, sent):
 		a.join(s, 0)
+	case a.ledger.LostSince(s.Vouched) > 0: // its report may start a pause, which the client must stay for
+		a.join(s, 0)
 	default:
 		s.Leave()
 	}

@@ -109,7 +109,8 @@ export class Beats {
     const idle = this.#unneededFor(seat);
     if (!seat.entry && idle > 0) seat.reset(); // Its greeting has failed, and no caller is left.
     if (!seat.active) return;
-    if (seat.stays(idle, sent)) this.join(seat);
+    const mustReport = this.#seats.ledger.lostSince(seat.vouched) > 0; // That may start a pause, which the client must stay for.
+    if (mustReport || seat.stays(idle, sent)) this.join(seat);
     else seat.leave();
 
     if (seat.last && seat.mayBeat(this.#seats.longest, sent)) {
