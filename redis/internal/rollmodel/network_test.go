@@ -1,0 +1,105 @@
+package rollmodel
+
+import (
+	"slices"
+	"time"
+)
+
+// A requestKind says which troubles hit a request, and how long its sender waits.
+type requestKind int
+
+const (
+	rollRequest requestKind = iota
+	lockRequest
+)
+
+const (
+	rollTimeout = 600 * time.Millisecond // then a knock has found the new master
+	lockTimeout = 2 * time.Second
+	latency     = 20 * time.Millisecond
+	forever     = 1000 * time.Hour
+)
+
+type troubleKind int
+
+const (
+	isolated troubleKind = iota // no request arrives
+	lossy                       // half of the requests and responses are lost
+	beatless                    // only the requests for locks arrive
+	exiting                     // the process sends only its sign-off
+)
+
+// A trouble is a time in which a process may fail to reach the master.
+type trouble struct {
+	kind        troubleKind
+	from, until time.Duration
+}
+
+func (p *process) suffer(t trouble) { p.troubles = append(p.troubles, t) }
+
+func (p *process) troubledBetween(from, until time.Duration) bool {
+	return slices.ContainsFunc(p.troubles, func(t trouble) bool { return t.from <= until && from <= t.until })
+}
+
+// drops reports whether a request or a response of p is lost now.
+func (p *process) drops(kind requestKind) bool {
+	return slices.ContainsFunc(p.troubles, func(t trouble) bool {
+		if p.now < t.from || t.until <= p.now {
+			return false
+		}
+		return t.kind == isolated || t.kind == lossy && p.chance(0.5) || t.kind == beatless && kind == rollRequest
+	})
+}
+
+// target returns the server that a request of p reaches now, or nil.
+func (p *process) target() *server {
+	s := p.current()
+	if s.number > 0 {
+		if old := p.servers[s.number-1]; p.now < old.replaced+min(old.servesFor, p.stuckFor) {
+			return old
+		}
+	}
+	if p.now < s.reachable {
+		return nil
+	}
+	return s
+}
+
+// send runs script on a server, and calls reply once: with the result, or with false after a timeout. The
+// script may run never, once or twice, and a copy may reach a later master.
+func send[T any](p *process, kind requestKind, script func(*server) T, reply func(result T, ok bool)) {
+	timeout, back := rollTimeout, p.upTo(latency)
+	if kind == lockRequest {
+		timeout = lockTimeout
+		if p.chance(p.slowResponses) {
+			back = p.upTo(lockTimeout - latency)
+		}
+	}
+
+	if p.chance(p.lateCopies) {
+		p.after(p.upTo(8*time.Second), func() { p.deliverCopy(func(s *server) { script(s) }) })
+	}
+
+	there := p.upTo(latency)
+	p.after(there, func() {
+		if s := p.target(); s != nil && !p.drops(kind) {
+			if result := script(s); !p.drops(kind) {
+				p.after(back, func() { reply(result, true) })
+				return
+			}
+		}
+		var nothing T
+		p.after(timeout-there, func() { reply(nothing, false) })
+	})
+}
+
+// deliverCopy runs script as soon as a server is reachable, like a proxy that queues requests.
+func (p *process) deliverCopy(script func(*server)) {
+	s := p.target()
+	if s == nil {
+		p.after(p.current().reachable-p.now, func() { p.deliverCopy(script) })
+		return
+	}
+	p.counts["late copy"]++
+	script(s)
+}

@@ -1,0 +1,231 @@
+package rollmodel
+
+import (
+	"math/rand/v2"
+	"slices"
+	"sort"
+	"strconv"
+	"time"
+
+	"github.com/pawlock/pawl/redis/internal/roll"
+)
+
+// A fault is a way to replace the master.
+type fault string
+
+const (
+	emptyRestart    fault = "empty restart"
+	snapshotRestart fault = "restart from a snapshot"
+	loggedRestart   fault = "restart from an append-only file"
+	failover        fault = "failover"
+)
+
+// A world is one run: a few processes, and up to three faults.
+type world struct {
+	random *rand.Rand
+	off    rule
+	now    time.Duration
+	events []event // the next is last
+	names  int
+
+	slowResponses, lateCopies, badLinks float64 // probabilities
+
+	servers    []*server
+	processes  []*process
+	leases     []*lease
+	snapshot   *data  // the last one
+	onWrite    func() // runs before the next grant or renewal
+	isBehind   bool   // the next master will lack what is written now
+	faultsLeft int
+
+	counts    map[string]int
+	violation string
+}
+
+type event struct {
+	at  time.Duration
+	run func()
+}
+
+// run plays one seed without the rule off, until it finds a violation, or no lease is at risk any more.
+func run(seed uint64, off rule) *world {
+	w := &world{random: rand.New(rand.NewPCG(seed, 0)), off: off, now: time.Hour, counts: map[string]int{}}
+	w.slowResponses = oneOf(w, 0, 0, 0.5)
+	w.lateCopies = oneOf(w, 0, 0, 0.5)
+	w.badLinks = oneOf(w, 0, 0.1, 0.7)
+	w.faultsLeft = oneOf(w, 1, 1, 2, 3)
+	w.add(&server{data: noData(), replicas: oneOf(w, 1, 2)})
+
+	if w.chance(0.9) { // an earlier job leaves the marker behind
+		w.current().greet(greeting{longest: w.announcement(3 * time.Second)})
+	}
+	w.planFault(w.upTo(oneOf(w, 2*time.Second, 25*time.Second)))
+
+	for len(w.events) > 0 && w.violation == "" && !w.isSettled() {
+		next := w.events[len(w.events)-1]
+		w.events = w.events[:len(w.events)-1]
+		w.now = next.at
+		next.run()
+	}
+	return w
+}
+
+// isSettled reports whether the faults are over, and can give no two holders any more.
+func (w *world) isSettled() bool {
+	if w.faultsLeft > 0 {
+		return false
+	}
+	old := w.servers[len(w.servers)-2]
+	if w.now < old.replaced+old.servesFor+lockTimeout {
+		return false
+	}
+	return !slices.ContainsFunc(w.leases, w.isAtRisk) || w.now > old.replaced+80*time.Second
+}
+
+// isAtRisk reports whether somebody works under a lease that the current master has never confirmed.
+func (w *world) isAtRisk(l *lease) bool { return w.now < l.until && l.server != w.current() }
+
+// keyAtRisk returns the key of such a lease, or else any key.
+func (w *world) keyAtRisk() int {
+	keys := make([]int, 0, 8)
+	for _, l := range w.leases {
+		if w.isAtRisk(l) {
+			keys = append(keys, l.key)
+		}
+	}
+	if len(keys) == 0 {
+		return w.random.IntN(len(w.processes))
+	}
+	return oneOf(w, keys...)
+}
+
+// planFault lets the disk or the replica fall behind after d, and replaces the master some time later.
+// Processes start before and during that time.
+func (w *world) planFault(d time.Duration) {
+	lag := w.upTo(oneOf(w, 0, roll.Beat/2, roll.Beat/2, 3*time.Second, 15*time.Second))
+	for range oneOf(w, 0, 1, 1, 2) {
+		w.spawn(oneOf(w, 0, w.upTo(d), max(0, d-3*time.Second)))
+	}
+	for range oneOf(w, 0, 1, 1, 2) {
+		w.spawn(d + w.upTo(lag))
+	}
+
+	fallBehind := func() {
+		w.onWrite, w.isBehind = nil, true
+		kept, keptAt := w.current().clone(), w.now
+		w.after(lag, func() { w.replace(kept, keptAt) })
+	}
+	if w.chance(0.4) {
+		w.after(d, fallBehind)
+		return
+	}
+
+	// Few random moments lie between a beat and a write, so wait for a write.
+	before := w.current()
+	w.after(d, func() { w.onWrite = fallBehind })
+	w.after(d+12*time.Second, func() {
+		if w.current() == before {
+			w.beforeWrite()
+		}
+	})
+}
+
+func (w *world) beforeWrite() {
+	if w.onWrite != nil {
+		w.onWrite()
+	}
+}
+
+// replace starts a master that has only kept, the data as of keptAt.
+func (w *world) replace(kept data, keptAt time.Duration) {
+	old := w.current()
+	old.replaced, w.isBehind = w.now, false
+	s := &server{data: kept, replicas: old.replicas, started: w.now}
+	s.origin = oneOf(w, emptyRestart, snapshotRestart, loggedRestart, failover, failover)
+	s.reachable = w.now + w.upTo(oneOf(w, 0, 0, time.Second, 8*time.Second, 40*time.Second))
+	s.keptAt = keptAt
+
+	switch s.origin {
+	case emptyRestart:
+		s.data = noData()
+	case snapshotRestart:
+		if w.snapshot == nil || w.chance(0.5) { // otherwise it has saved none since the last restart
+			w.snapshot = &kept
+		}
+		s.data = w.snapshot.clone()
+	case failover:
+		s.oldIsBack = w.chance(0.25)
+		if s.oldIsBack {
+			s.replicas = max(old.replicas, 1)
+		} else {
+			s.replicas = max(old.replicas-1, 0)
+			old.servesFor = oneOf(w, 0, cutOff)
+			w.spawn(w.upTo(old.servesFor))
+		}
+	}
+	w.add(s)
+	w.counts[string(s.origin)]++
+
+	for _, p := range w.processes {
+		if w.chance(0.4) {
+			length := w.upTo(oneOf(w, 3*time.Second, 15*time.Second, 3*time.Minute))
+			from := w.now + oneOf(w, 0, old.servesFor)
+			p.suffer(trouble{oneOf(w, isolated, isolated, lossy, beatless), from, from + length})
+		}
+	}
+
+	w.faultsLeft--
+	if w.faultsLeft == 0 || w.chance(0.3) { // an earlier rival is a witness of the next fault
+		rival := w.spawn(w.upTo(oneOf(w, 0, 0, 10*time.Second)))
+		rival.isRival, rival.ttl, rival.troubles, rival.stuckFor = true, 5*time.Second, nil, 0
+	}
+	if w.faultsLeft > 0 {
+		w.planFault(old.servesFor + w.upTo(oneOf(w, 2*time.Second, 10*time.Second, 50*time.Second)))
+	}
+}
+
+func (w *world) add(s *server) {
+	s.world, s.number, s.id = w, len(w.servers), w.newName()
+	w.servers = append(w.servers, s)
+}
+
+func (w *world) current() *server { return w.servers[len(w.servers)-1] }
+
+// spawn starts a process after d. Most have a key of their own, because the rivals supply the contention.
+func (w *world) spawn(d time.Duration) *process {
+	p := &process{world: w, key: len(w.processes), rounds: oneOf(w, 1, 1, 2, 40)}
+	if w.chance(0.1) {
+		p.key = 0
+	}
+	p.ttl = oneOf(w, 3*time.Second, 10*time.Second, 30*time.Second, 30*time.Second, time.Minute, time.Hour)
+	p.rests = oneOf(w, time.Second, time.Second, 10*time.Second)
+	p.stuckFor = w.upTo(oneOf(w, 0, 2*cutOff))
+	if w.chance(w.badLinks) {
+		from := w.now + d + w.upTo(time.Second)
+		p.suffer(trouble{oneOf(w, lossy, beatless, beatless), from, from + w.upTo(time.Minute)})
+	}
+	w.processes = append(w.processes, p)
+	w.after(d, p.lock)
+	return p
+}
+
+func (w *world) has(r rule) bool { return w.off != r }
+
+func (w *world) after(d time.Duration, run func()) {
+	at := w.now + d
+	i := sort.Search(len(w.events), func(i int) bool { return w.events[i].at <= at })
+	w.events = slices.Insert(w.events, i, event{at, run})
+}
+
+func (w *world) newName() string {
+	w.names++
+	return strconv.Itoa(w.names)
+}
+
+func (w *world) chance(p float64) bool { return p > 0 && w.random.Float64() < p }
+
+func (w *world) upTo(d time.Duration) time.Duration {
+	return time.Duration(w.random.Int64N(int64(d) + 1))
+}
+
+func oneOf[T any](w *world, choices ...T) T { return choices[w.random.IntN(len(choices))] }
