@@ -31,7 +31,7 @@ func (a *attendance) lookForLeases(ctx context.Context, g *greeting, master stri
 	if intact {
 		var err error
 		id, _, _ := strings.Cut(master, ":")
-		if gone, err = a.missing(ctx, g.ask, doubted, id); err != nil {
+		if gone, err = a.missing(ctx, g, doubted, id); err != nil {
 			return err
 		}
 	}
@@ -65,7 +65,7 @@ func (a *attendance) onMaster(ctx context.Context, claims []roll.Claim, s *seat,
 }
 
 // missing returns those claims that the master id does not keep as long as their holders rely on them.
-func (a *attendance) missing(ctx context.Context, ask asker, claims []roll.Claim, id string) (gone []roll.Claim, failed error) {
+func (a *attendance) missing(ctx context.Context, g *greeting, claims []roll.Claim, id string) (gone []roll.Claim, failed error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var lookups sync.WaitGroup
@@ -77,7 +77,8 @@ func (a *attendance) missing(ctx context.Context, ask asker, claims []roll.Claim
 		lookups.Go(func() {
 			defer func() { <-inFlight }()
 			k := a.b.names.of(c.Key)
-			owner, left, err := a.left(ctx, ask, keys{lock: k.lock, shares: k.shares}, c.ID, c.Token)
+			owner, left, err := a.left(ctx, g.ask, keys{lock: k.lock, shares: k.shares}, c.ID, c.Token)
+			apart := a.onTwoShards(ctx, k.lock, g.seat.keys.master)
 
 			a.mu.Lock()
 			defer a.mu.Unlock()
@@ -86,7 +87,7 @@ func (a *attendance) missing(ctx context.Context, ask asker, claims []roll.Claim
 				failed = err
 				cancel()
 			case err != nil, !a.ledger.Has(c.ID):
-			case !a.vouchesFor(owner, id, c, left):
+			case !a.vouchesFor(owner, id, apart, c, left):
 				gone = append(gone, c)
 			}
 		})
@@ -98,12 +99,19 @@ func (a *attendance) missing(ctx context.Context, ask asker, claims []roll.Claim
 	return gone, failed
 }
 
+// onTwoShards reports whether the slot map has two masters for these keys.
+func (a *attendance) onTwoShards(ctx context.Context, first, second string) bool {
+	one, err := a.b.node.Home(ctx, first)
+	other, otherErr := a.b.node.Home(ctx, second)
+	return err == nil && otherErr == nil && one != other
+}
+
 // vouchesFor reports whether c is safe, if the master owner keeps it for left, and the client is checking
-// in with the master id. The earlier master may still answer, which proves nothing. It is called with mu
-// held.
-func (a *attendance) vouchesFor(owner, id string, c roll.Claim, left time.Duration) bool {
+// in with the master id. The earlier master may still answer, which proves nothing, unless the roll has
+// only moved away from it. apart says so. It is called with mu held.
+func (a *attendance) vouchesFor(owner, id string, apart bool, c roll.Claim, left time.Duration) bool {
 	now := a.now()
-	if owner == id {
+	if owner == id || apart {
 		return c.Keeps(left, now)
 	}
 	for _, other := range a.seats {

@@ -29,13 +29,16 @@ type QuarantineError struct {
 // explicit is the reason for the pause of a [Quarantine].
 const explicit = "explicit"
 
+// pauseAdvice ends the reasons that a developer meets although no lock is known to be lost.
+const pauseAdvice = " (wait longer; tests may set quarantine=off or NoQuarantine)"
+
 // pauseReasons explain the reasons of greet.lua.
 var pauseReasons = map[string]string{
 	explicit:    "the server is new, was restarted, failed over or flushed, and may have lost leases",
-	"grace":     "the server is new, was restarted or failed over, and gives holders time to report lost leases",
-	"absent":    "the server was restarted or failed over, and waits until an earlier client is back or its leases have expired",
+	"grace":     "the server is new, was restarted or failed over, and gives holders time to report lost leases" + pauseAdvice,
+	"absent":    "the server was restarted or failed over, and waits until an earlier client is back or its leases have expired" + pauseAdvice,
 	"lost":      "the server has lost writes in a restart or failover, and waits until all earlier leases have expired",
-	"snapshot":  "the server was restarted from a snapshot that may lack locks, and waits until all earlier leases have expired",
+	"snapshot":  "the server was restarted from a snapshot that may lack locks, and waits until all earlier leases have expired" + pauseAdvice,
 	"partition": "the server has replaced a master that may have been cut off, and waits until all its leases have expired",
 }
 

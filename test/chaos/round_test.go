@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"strings"
+	"regexp"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -252,7 +252,7 @@ func section(ctx context.Context, client *pawl.Client, r *rand.Rand, granted fun
 }
 
 // sampleKeys repeatedly checks that every Redis key expires: fence keys within a day, and the others
-// soon after the longest TTL. A quarantine marker may live longer, and a request's receipt may live
+// soon after the longest TTL. A quarantine's marker and roll may live longer, and a request's receipt may live
 // for 10 s.
 func (a *arena) sampleKeys(ctx context.Context, longest time.Duration, samples *atomic.Int64, wrong func(string, ...any)) {
 	const script = `
@@ -262,7 +262,9 @@ for _, k in ipairs(redis.call('KEYS', '*')) do
 	local most = tonumber(ARGV[1])
 	if string.sub(k, 1, 11) == 'pawl.fence:' then most = 86400000 end
 	if string.sub(k, 1, 10) == 'pawl.done:' then most = math.max(most, 10000) end
-	if string.sub(k, 1, 10) ~= 'pawl.node:' and k ~= 'snapshot' and (left == -1 or left > most) then bad[#bad+1] = k .. ' ' .. left end
+	if string.sub(k, 1, 10) == 'pawl.roll:' then most = 7200000 end
+	local marker = string.sub(k, 1, 10) == 'pawl.node:' or string.sub(k, 1, 12) == 'pawl.master:'
+	if not marker and k ~= 'snapshot' and (left == -1 or left > most) then bad[#bad+1] = k .. ' ' .. left end
 end
 return bad`
 	for ctx.Err() == nil {
@@ -281,6 +283,8 @@ return bad`
 	}
 }
 
+var lastingKey = regexp.MustCompile(`^pawl\.(fence|node|master|done):`)
+
 // leftovers waits until only fence keys, markers and receipts remain. Claims that could not be
 // withdrawn must expire with their TTL.
 func (a *arena) leftovers(wrong func(string, ...any)) {
@@ -293,7 +297,7 @@ func (a *arena) leftovers(wrong func(string, ...any)) {
 				continue
 			}
 			for _, k := range v.([]any) {
-				if k := k.(string); !strings.HasPrefix(k, "pawl.fence:") && !strings.HasPrefix(k, "pawl.node:") && !strings.HasPrefix(k, "pawl.done:") {
+				if k := k.(string); !lastingKey.MatchString(k) {
 					left = append(left, k)
 				}
 			}

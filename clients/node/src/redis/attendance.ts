@@ -23,12 +23,13 @@ const SPREAD_SLOTS = 256;
 /** The error replies that may concern only one slot, or one shard behind a proxy. */
 const ONE_SHARD = /: (ERR|ASK|TRYAGAIN|Too many Cluster redirections)\b/;
 
+const ADVICE = " (wait longer; tests may set noQuarantine)";
 const REASONS: Record<string, string> = {
   explicit: "it is new, or was restarted, promoted or flushed",
-  grace: "it is new, was restarted or failed over, and gives holders time to report lost leases",
-  absent: "it was restarted or failed over, and waits until an earlier client is back or its leases have expired",
+  grace: `it is new, was restarted or failed over, and gives holders time to report lost leases${ADVICE}`,
+  absent: `it was restarted or failed over, and waits until an earlier client is back or its leases have expired${ADVICE}`,
   lost: "it has lost writes in a restart or failover, and waits until all earlier leases have expired",
-  snapshot: "it was restarted from a snapshot that may lack locks, and waits until all earlier leases have expired",
+  snapshot: `it was restarted from a snapshot that may lack locks, and waits until all earlier leases have expired${ADVICE}`,
   partition: "it has replaced a master that may have been cut off, and waits until all its leases have expired",
 };
 

@@ -88,7 +88,7 @@ async function lookForLeases(seats: Seats, seat: Seat, request: Request, id: str
     .filter(({ home, names }) => home === seat.home || seats.homeOf(names.slot) === newHome);
 
   // Without its last beat, the master pauses anyway, and a renewal says as much as a lookup.
-  const gone = intact ? await missing(seats, request, doubted, id) : doubted;
+  const gone = intact ? await missing(seats, seat, request, doubted, id) : doubted;
   const keys = new Map<Contact, Set<string>>();
   let longest = seats.ledger.lostSince(seat.vouched);
   for (const { holder, key, ttl } of gone) {
@@ -100,13 +100,14 @@ async function lookForLeases(seats: Seats, seat: Seat, request: Request, id: str
 }
 
 /** Returns the leases that the master id does not keep as long as their holders rely on them. */
-async function missing(seats: Seats, request: Request, leases: Entry[], id: string): Promise<Entry[]> {
+async function missing(seats: Seats, seat: Seat, request: Request, leases: Entry[], id: string): Promise<Entry[]> {
   const gone: Entry[] = [];
   const lookUp = async (lease: Entry): Promise<void> => {
     const { lock, shares, slot } = lease.names;
     const [owner, leftMs] = await left(seats, { ...request, slot }, [lock, shares], [lease.id, lease.token]);
-    // The earlier master may still answer, which proves nothing. Another shard has its own roll.
-    const safe = owner === id ? keeps(lease, leftMs, now()) : [...seats.all.values()].some((other) => other.id === owner && other.covers(0, now()));
+    // The earlier master may still answer, which proves nothing, unless the roll has only moved away from it. Another shard has its own roll.
+    const apart = seats.homeOf(slot) !== seats.homeOf(seat.slot);
+    const safe = owner === id || apart ? keeps(lease, leftMs, now()) : [...seats.all.values()].some((other) => other.id === owner && other.covers(0, now()));
     if (!safe && seats.ledger.has(lease.id)) gone.push(lease);
   };
   for (let i = 0; i < leases.length; i += CONCURRENT_LOOKUPS) await Promise.all(leases.slice(i, i + CONCURRENT_LOOKUPS).map(lookUp));
