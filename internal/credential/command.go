@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -25,6 +26,20 @@ func Command(ctx context.Context, name string, args ...string) *exec.Cmd {
 		name, _, _ := strings.Cut(entry, "=")
 		return slices.Contains([]string{"GPG_TTY", "SSH_TTY", "DISPLAY", "WAYLAND_DISPLAY"}, name)
 	})
+	if info, err := os.Stderr.Stat(); err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0 {
+		cmd.Stderr = relay{}
+	}
 	detach(cmd)
 	return cmd
+}
+
+// A relay copies a command's messages to this process's standard error, and drops those that can't
+// be written. The reader of a pipe may be gone, as it is once a private server of the Python or Node
+// package has started. A command that wrote to that pipe itself would die of SIGPIPE.
+type relay struct{}
+
+// Write implements io.Writer.
+func (relay) Write(b []byte) (int, error) {
+	_, _ = syscall.Write(syscall.Stderr, b) // os.Stderr.Write would end this process if the pipe is broken
+	return len(b), nil
 }
