@@ -1,6 +1,8 @@
 package driver_test
 
 import (
+	"reflect"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -37,16 +39,24 @@ func TestIdentityNeverRepeatsAnID(t *testing.T) {
 	}
 }
 
+func TestCopiesOfAnIdentityGenerateDifferentIDs(t *testing.T) {
+	original, restored := driver.NewIdentity("a"), new(driver.Identity)
+	reflect.ValueOf(restored).Elem().Set(reflect.ValueOf(original).Elem()) // as a memory snapshot copies it
+	if id := original.Next(); id == restored.Next() {
+		t.Errorf("both got %q", id)
+	}
+}
+
 func TestParseIDParsesGeneratedIDs(t *testing.T) {
 	for _, label := range []string{"", "host:1", "a/b", "a/b.c/", "~", "with space", "日本", strings.Repeat("x", 512)} {
 		i := driver.NewIdentity(label)
 		first, ok := driver.ParseID(i.Next())
-		if !ok || first.Label != label || first.Tail != "1" {
-			t.Errorf("label %q: got %+v, %v, want it and the tail 1", label, first, ok)
+		if !ok || first.Label != label || !regexp.MustCompile(`^051\d{18}$`).MatchString(first.Tail) {
+			t.Errorf("label %q: got %+v, %v, want it and the sequence number 1", label, first, ok)
 		}
 		second, ok := driver.ParseID(i.Next() + "~3")
-		if !ok || second.Client != first.Client || second.Tail != "2~3" {
-			t.Errorf("label %q: got %+v, %v, want the client %s and the tail 2~3", label, second, ok, first.Client)
+		if !ok || second.Client != first.Client || !regexp.MustCompile(`^052\d{18}~3$`).MatchString(second.Tail) {
+			t.Errorf("label %q: got %+v, %v, want the client %s and the sequence number 2", label, second, ok, first.Client)
 		}
 	}
 }

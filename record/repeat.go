@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/entropy"
 	"github.com/pawlock/pawl/internal/retry"
 )
 
@@ -36,10 +36,10 @@ const (
 // add returns a copy of h that ends with a new write, which has a random ID.
 func (h history) add() history {
 	if h.Serial == 0 {
-		h.Serial = rand.Uint64N(1 << 52)
+		h.Serial = entropy.Uint64() % (1 << 52)
 	}
 	kept := h.Writes[max(0, len(h.Writes)+1-maxWrites):]
-	return history{h.Serial + 1, append(slices.Clip(kept), strconv.FormatUint(rand.Uint64(), 36))}
+	return history{h.Serial + 1, append(slices.Clip(kept), strconv.FormatUint(entropy.Uint64(), 36))}
 }
 
 // has reports whether h includes the last write of the given history.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/ctxvalue"
+	"github.com/pawlock/pawl/internal/handle"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/serve"
 )
@@ -17,8 +18,7 @@ type forgetful struct {
 }
 
 func (b *forgetful) Release(ctx context.Context, c driver.Claim) error {
-	id, _ := driver.ParseID(c.ID)
-	b.soon = ctxvalue.SingleUsePromised(ctx) || len(id.Tail) <= 12
+	b.soon = ctxvalue.SingleUsePromised(ctx) || handle.SingleUse(c.ID)
 	return b.Backend.Release(ctx, c)
 }
 

@@ -81,6 +81,9 @@ func TestRetentionOfAReleasedIDDependsOnItsKind(t *testing.T) {
 	} {
 		t.Run(key, func(t *testing.T) {
 			claim := c.mutex(key)
+			if test.tail == digest {
+				claim.ID = claim.ID[:strings.LastIndexByte(claim.ID, '.')+1]
+			}
 			claim.ID += test.tail
 			if err := c.Release(test.ctx, c.must(t, claim)); err != nil {
 				t.Fatal(err)

@@ -1,10 +1,46 @@
-import { randomUUID } from "node:crypto";
+import { randomBytes, randomUUID } from "node:crypto";
+import { closeSync, openSync, readSync } from "node:fs";
 
 let mockedIds = 0;
 
+/**
+ * Generates a UUID. Node's own generator keeps its state in memory, so all copies of a memory snapshot get the same UUIDs from
+ * it. The first and the last group of digits therefore come from the kernel.
+ */
 export function newId(): string {
   const uuid = randomUUID() as string | undefined;
-  return uuid ?? idWithoutCrypto();
+  if (uuid === undefined) return idWithoutCrypto();
+  const digits = kernelDigits();
+  return digits ? digits.slice(0, 8) + uuid.slice(8, 24) + digits.slice(8) : uuid;
+}
+
+/** Generates 16 hex digits that differ between copies of a memory snapshot. */
+export function newName(): string {
+  return kernelDigits()?.slice(0, 16) ?? randomBytes(8).toString("hex");
+}
+
+/**
+ * Reports whether a stored claim's ID is of a kind that nobody sends again after its release. After its last dot, such an ID has
+ * the Go library's mark 05, or only a number. The other kind has a digest there. The Go counterpart is handle.SingleUse.
+ */
+export function isSingleUse(id: string): boolean {
+  return /\.(05[\d~]+|[\d~]{1,12})$/.test(id);
+}
+
+/** Returns 20 random hex digits, or undefined if there is no /dev/urandom, or this process may not read it. */
+function kernelDigits(): string | undefined {
+  if (process.platform === "win32") return undefined;
+  try {
+    const bytes = Buffer.alloc(10);
+    const file = openSync("/dev/urandom", "r");
+    try {
+      return readSync(file, bytes) === bytes.length ? bytes.toString("hex") : undefined;
+    } finally {
+      closeSync(file);
+    }
+  } catch {
+    return undefined;
+  }
 }
 
 /** Generates an ID when randomUUID returns undefined, as it can if an application's test mocks node:crypto. */

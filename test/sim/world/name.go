@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/handle"
 )
 
 // short returns a deterministic form of a claim ID, for the trace and for seeding random choices. It
@@ -15,7 +16,7 @@ func (w *World) short(id string) string {
 	if !ok {
 		return id
 	}
-	claim, attempt, _ := strings.Cut(p.Tail, "~")
+	claim, attempt, _ := strings.Cut(handle.ShortTail(p), "~")
 	n, _ := strconv.ParseUint(attempt, 10, 64) // ParseID has validated it
 	if n == 0 {                                // not a quorum attempt, or a waiter between attempts
 		return p.Label + "." + claim

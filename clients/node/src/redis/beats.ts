@@ -1,7 +1,6 @@
 // Keeps a client on its rolls, and takes it off again. See redis/beat.go and redis/knock.go.
-import { randomBytes } from "node:crypto";
-
 import { Cancellation } from "../cancellation.js";
+import { newName } from "../claim-id.js";
 import { clearInterval, clearTimeout, now, setInterval, setTimeout } from "../timers.js";
 import { greet } from "./greeting.js";
 import { ignore } from "./library.js";
@@ -47,7 +46,7 @@ export class Beats {
 
   /** Makes the client want a place on the roll of seat, and plans a beat. */
   join(seat: Seat, firstBeat = BEAT): void {
-    seat.next ||= randomBytes(8).toString("hex");
+    seat.next ||= newName();
     this.#plan(seat, firstBeat);
     if (attending.size === 0) process.once("beforeExit", signOffIdleClients);
     attending.add(this);
