@@ -15,6 +15,7 @@ import (
 //     other clients and a holder's rejoin, and for a whole TTL if its process were killed.
 //  2. Before it reports the key as held, it waits for the slow nodes that could complete a majority.
 //  3. If they have granted, the key was free. The next attempts are patient: they wait for all nodes.
+//     If a concurrent attempt has them, the votes are split, and Acquire retries too.
 
 // awaitLateVotes waits while healthy nodes that have not responded could show that the key was free.
 // It uses only half of the remaining time, so that the caller gets ErrHeld even if they have frozen.
