@@ -65,6 +65,9 @@ func (w *waiter) attempt() (attemptResult, error) {
 		w.withdrawInFlight(pending, c.at(r.Deadline))
 		return attemptResult{}, w.withWaitReason(err)
 	}
+	if r.Value.NoHandover {
+		c.queues.noHandover.Store(true)
+	}
 	if unknown(r.Err) {
 		w.mayArriveUntil = max(w.mayArriveUntil, c.at(r.Deadline))
 	}

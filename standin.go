@@ -62,7 +62,8 @@ func (w *waiter) sameRequest(other *waiter) bool {
 func (q *queue) needsStandIn() bool {
 	switch {
 	case !q.headGaveUp, // nothing suggests an overload
-		len(q.waiters) < 2: // nobody could inherit its place
+		q.noHandover.Load(), // it could give its grant to nobody
+		len(q.waiters) < 2:  // nobody could inherit its place
 		return false
 	}
 	first, second := q.waiters[0], q.waiters[1]
@@ -159,6 +160,7 @@ func (s *standIn) deliver(sent term.Instant) (delivered bool) {
 		i := q.firstWaiting()
 		switch {
 		case i < 0, // nobody waits
+			q.noHandover.Load(),          // the request may have had the context values of another caller
 			!s.sameRequest(q.waiters[i]): // the caller wants another claim, such as one with another TTL
 			return
 		}

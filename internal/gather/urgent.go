@@ -12,3 +12,14 @@ func WithUrgency(ctx context.Context) context.Context {
 
 // Urgent reports whether ctx comes from [WithUrgency].
 func Urgent(ctx context.Context) bool { return ctx.Value(urgentKey{}) != nil }
+
+type aloneKey struct{}
+
+// WithoutBatch marks the requests of ctx, so that an adapter sends them as the hooks of the user's
+// client see any single command.
+func WithoutBatch(ctx context.Context) context.Context {
+	return context.WithValue(ctx, aloneKey{}, true)
+}
+
+// BatchForbidden reports whether ctx comes from [WithoutBatch].
+func BatchForbidden(ctx context.Context) bool { return ctx.Value(aloneKey{}) != nil }
