@@ -62,8 +62,15 @@ func Open(path string, flag int) (*os.File, error) {
 // Share does nothing: a new file inherits its permissions from its directory.
 func Share(*os.File, string) error { return nil }
 
-// SyncDir does nothing: NTFS journals changes to directory entries, and a directory can't be flushed.
-func SyncDir(string) error { return nil }
+// SyncDir flushes the entries of dir, so that a rename survives a power loss. That takes permission to write
+// to dir, and not every file system can do it. The journal of NTFS is then the only protection.
+func SyncDir(dir string) error {
+	if d, err := os.OpenFile(dir, os.O_WRONLY|syscall.FILE_FLAG_BACKUP_SEMANTICS, 0); err == nil {
+		_ = d.Sync()
+		d.Close()
+	}
+	return nil
+}
 
 // SyncData flushes f to disk.
 func SyncData(f *os.File) error { return f.Sync() }
