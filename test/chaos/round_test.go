@@ -283,10 +283,10 @@ return bad`
 	}
 }
 
-var lastingKey = regexp.MustCompile(`^pawl\.(fence|node|master|done):`)
+var lastingKey = regexp.MustCompile(`^pawl\.(fence|node|master|roll|done):`)
 
-// leftovers waits until only fence keys, markers and receipts remain. Claims that could not be
-// withdrawn must expire with their TTL.
+// leftovers waits until only fence keys, markers, receipts and the roll remain. Claims that could not be
+// withdrawn must expire with their TTL. A client that could not sign off stays on the roll until another greets.
 func (a *arena) leftovers(wrong func(string, ...any)) {
 	var left []string
 	for end := time.Now().Add(ttl + patience); ; time.Sleep(20 * ms) {
