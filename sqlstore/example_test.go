@@ -11,7 +11,7 @@ import (
 // The worker may be paused at any point, for any time. If another worker has got the lock
 // meanwhile, Held returns an error, and nothing is committed.
 func ExampleHeld() {
-	pay := func(ctx context.Context, client *pawl.Client, db *sql.DB) error { // client keeps its locks in the database of db
+	update := func(ctx context.Context, client *pawl.Client, db *sql.DB) error { // client keeps its locks in the database of db
 		lease, err := client.Mutex("invoice/42").Acquire(ctx)
 		if err != nil {
 			return err
@@ -30,15 +30,15 @@ func ExampleHeld() {
 		}
 		return tx.Commit()
 	}
-	_ = pay
+	_ = update
 }
 
 func ExampleTransact() {
-	pay := func(ctx context.Context, db *sql.DB, lease *pawl.Lease) error {
+	update := func(ctx context.Context, db *sql.DB, lease *pawl.Lease) error {
 		return sqlstore.Transact(ctx, db, sqlstore.PostgreSQL, lease, nil, func(tx *sql.Tx) error {
 			_, err := tx.ExecContext(ctx, "UPDATE invoice SET paid = true WHERE id = 42")
 			return err
 		})
 	}
-	_ = pay
+	_ = update
 }

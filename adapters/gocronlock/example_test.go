@@ -21,8 +21,8 @@ func ExampleLocker() {
 	}
 	defer client.Close()
 	sent := make(chan bool)
-	sendBills := func(ctx context.Context) error {
-		fmt.Println("sending the bills")
+	updateBills := func(ctx context.Context) error {
+		fmt.Println("updating the bills")
 		close(sent)
 		return ctx.Err()
 	}
@@ -37,7 +37,7 @@ func ExampleLocker() {
 	_, err = s.NewJob(
 		gocron.CronJob("0 3 * * *", false),
 		gocron.NewTask(func(ctx context.Context) error {
-			return sendBills(locker.Context(ctx)) // this context is cancelled if the lock is lost
+			return updateBills(locker.Context(ctx)) // this context is cancelled if the lock is lost
 		}),
 		gocron.WithName("bills"),
 		gocron.WithEventListeners(gocron.AfterLockError(report), gocron.AfterJobRunsWithError(report)),
@@ -52,5 +52,5 @@ func ExampleLocker() {
 		log.Fatal(err)
 	}
 	<-sent
-	// Output: sending the bills
+	// Output: updating the bills
 }

@@ -327,8 +327,8 @@ func TestAServerThatDoesNotAnswer(t *testing.T) {
 	}
 }
 
-// pay does what docs/guides/fencing-resources.md describes.
-func pay(ctx context.Context, locks *pawl.Client, client *clientv3.Client) error {
+// update does what docs/guides/fencing-resources.md describes.
+func update(ctx context.Context, locks *pawl.Client, client *clientv3.Client) error {
 	guard := fenceetcd.New(client, nil)
 
 	err := locks.Mutex("invoice/42").Do(ctx, func(ctx context.Context, lease *pawl.Lease) error {
@@ -347,7 +347,7 @@ func TestTheCodeInTheDocument(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer locks.Close()
-	if err := pay(t.Context(), locks, store); err != nil {
+	if err := update(t.Context(), locks, store); err != nil {
 		t.Fatal(err)
 	}
 	later := pawl.Token{Key: "invoice/42", Number: 1 << 52}
@@ -357,7 +357,7 @@ func TestTheCodeInTheDocument(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if err := pay(t.Context(), locks, store); !errors.Is(err, fence.ErrStale) {
+	if err := update(t.Context(), locks, store); !errors.Is(err, fence.ErrStale) {
 		t.Errorf("after a later token: got %v, want ErrStale", err)
 	}
 	if got, err := store.Get(t.Context(), "invoice/42"); err != nil || string(got.Kvs[0].Value) != "cancelled" {
@@ -372,7 +372,7 @@ func ExampleGuard_Check() {
 	}
 	defer client.Close()
 	guard := fenceetcd.New(client, nil)
-	pay := func(ctx context.Context, token pawl.Token) error {
+	update := func(ctx context.Context, token pawl.Token) error {
 		part, err := guard.Check(ctx, "invoice/42", token)
 		if err != nil {
 			return err // a *fence.StaleError if the lock was lost
@@ -386,5 +386,5 @@ func ExampleGuard_Check() {
 		}
 		return err
 	}
-	_ = pay
+	_ = update
 }

@@ -95,7 +95,7 @@ func TestConcurrentCallersOfTheGoStartPage(t *testing.T) {
 		program := buildGoSample(t, mainFile(samples[0], "fmt.Println(", "addDot(); fmt.Println("))
 		onOneKeyAndOnMany(t, func(t *testing.T, keys int) {
 			dir := t.TempDir()
-			runCallers(t, keys, "paying invoice", func(number string) *exec.Cmd {
+			runCallers(t, keys, "updating invoice", func(number string) *exec.Cmd {
 				cmd := exec.CommandContext(t.Context(), program, number)
 				cmd.Dir = dir
 				return cmd
@@ -104,7 +104,7 @@ func TestConcurrentCallersOfTheGoStartPage(t *testing.T) {
 		})
 	})
 	t.Run("fence", func(t *testing.T) {
-		program := buildGoSample(t, "// pay.go\n"+change(t, samples[1], `"invoice/42"`, `"invoice/"+number`),
+		program := buildGoSample(t, "// update.go\n"+change(t, samples[1], `"invoice/42"`, `"invoice/"+number`),
 			mainFile(samples[3], `"invoice:42"`, `"invoice:"+number`, "HSET", "HINCRBY"))
 		onOneKeyAndOnMany(t, func(t *testing.T, keys int) {
 			runCallers(t, keys, "the late write is refused: true", func(number string) *exec.Cmd {
@@ -184,7 +184,7 @@ with connect() as db:
 
 def caller(number):
     with contextlib.suppress(pawlock.LockHeldError):
-        pay(locks, engine, number)
+        update(locks, engine, number)
         return number
 
 paid = sorted(number for number in in_threads(caller) if number is not None)
@@ -204,10 +204,10 @@ func TestConcurrentCallersOfThePythonStartPage(t *testing.T) {
 		return cmd.Dir
 	}
 	for name, code := range map[string]string{
-		"with": change(t, blocks(t, page, "python", "import pawlock")[0], `with client.mutex("invoice/42"`, "def pay(number):\n  with client.mutex(f'invoice/{number}'",
-			"print(", "dots = read_dots(number); time.sleep(0.02); add_dot(number, dots); print(") + "in_threads(pay)",
+		"with": change(t, blocks(t, page, "python", "import pawlock")[0], `with client.mutex("invoice/42"`, "def update(number):\n  with client.mutex(f'invoice/{number}'",
+			"print(", "dots = read_dots(number); time.sleep(0.02); add_dot(number, dots); print(") + "in_threads(update)",
 		"async with": change(t, blocks(t, page, "python", "import asyncio")[0], "await asyncio", "dots = read_dots(number); await asyncio",
-			"print(", "add_dot(number, dots); print(", "pay(42)", "in_tasks(pay)"),
+			"print(", "add_dot(number, dots); print(", "update(42)", "in_tasks(update)"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			onOneKeyAndOnMany(t, func(t *testing.T, keys int) {

@@ -108,10 +108,10 @@ func TestPipInstallsFromAGitURL(t *testing.T) {
 	install := change(t, blocks(t, "start/python.md", "sh", `python3 -m pip install "git`)[0], documentedRepository, gitRepository(t))
 	cmd := exec.CommandContext(t.Context(), "bash", "-ec", `"$0" -m venv --without-pip --system-site-packages venv; . venv/bin/activate
 		`+install+`python3 -c 'import pawlock
-with pawlock.Client("mem://").mutex("k") as lease: print("paying with token", lease.token, pawlock.__file__)'`, testserver.Conda(t, "python", "python"))
+with pawlock.Client("mem://").mutex("k") as lease: print("updating with token", lease.token, pawlock.__file__)'`, testserver.Conda(t, "python", "python"))
 	// 0 turns the isolation off, so pip takes the setuptools that is there.
 	cmd.Dir, cmd.Env = t.TempDir(), append(os.Environ(), "PIP_NO_INDEX=1", "PIP_NO_BUILD_ISOLATION=0")
-	if out := output(t, cmd); !strings.Contains(out, "paying with token") || !strings.Contains(out, "/venv/lib/") {
-		t.Errorf("got %s, want a payment by the installed package", out)
+	if out := output(t, cmd); !strings.Contains(out, "updating with token") || !strings.Contains(out, "/venv/lib/") {
+		t.Errorf("got %s, want an update by the installed package", out)
 	}
 }

@@ -64,19 +64,19 @@ func TestTheFirstPages(t *testing.T) {
 		must(t, os.Symlink(path, filepath.Join(tools, filepath.Base(tool))))
 	}
 	for page, tt := range map[string]struct{ lang, install, comment, first, before, after, passed string }{
-		"python": {"python", "python3", "# ", "pay.py", `"$PYTHON" -m venv --without-pip --system-site-packages venv; python3() { venv/bin/python "$@"; }`, `
-			python3 pay.py; python3 -m unittest; venv/bin/pawl version
+		"python": {"python", "python3", "# ", "update.py", `"$PYTHON" -m venv --without-pip --system-site-packages venv; python3() { venv/bin/python "$@"; }`, `
+			python3 update.py; python3 -m unittest; venv/bin/pawl version
 			python3 -m pip freeze | grep "^pawlock @ file:.*/vendor/"
 			for system in ` + otherWheel + ` musllinux_1_1_x86_64; do
 				python3 -m pip download --no-index --find-links ../pawl/dist --no-deps --platform $system pawlock | grep "Saved.*${system%%_*}"
 			done`, "Ran 3 tests"},
 		// The lock file is made for another system, and used in a copy of the application.
-		"node": {"js", "mkdir", "// ", "pay.mjs", "echo {} >package.json; export npm_config_os=" + otherOS + " npm_config_cpu=" + otherCPU, `
+		"node": {"js", "mkdir", "// ", "update.mjs", "echo {} >package.json; export npm_config_os=" + otherOS + " npm_config_cpu=" + otherCPU, `
 			[ "$(echo node_modules/pawlock-*)" = node_modules/pawlock-` + otherOS + "-" + otherCPU + ` ]
 			unset npm_config_os npm_config_cpu
 			mkdir ../copy; mv vendor package*.json *.mjs ../copy; cd ../copy; rm -r ../app ../.npm
 			npm ci --ignore-scripts
-			node pay.mjs; node --test billing.test.mjs; node_modules/.bin/pawl version`, "pass 3"},
+			node update.mjs; node --test billing.test.mjs; node_modules/.bin/pawl version`, "pass 3"},
 	} {
 		t.Run(page, func(t *testing.T) {
 			t.Parallel()
@@ -93,8 +93,8 @@ func TestTheFirstPages(t *testing.T) {
 			for _, code := range blocks(t, page, tt.lang, tt.comment) {
 				save(t, cmd.Dir, code)
 			}
-			if out := output(t, cmd); !strings.Contains(out, "paying with token") || !strings.Contains(out, tt.passed) {
-				t.Errorf("got %s, want a payment and %q", out, tt.passed)
+			if out := output(t, cmd); !strings.Contains(out, "updating with token") || !strings.Contains(out, tt.passed) {
+				t.Errorf("got %s, want an update and %q", out, tt.passed)
 			}
 		})
 	}

@@ -42,7 +42,7 @@ func TestTheJobSamplesUnderFaults(t *testing.T) {
 // The worker has its task when Redis, which is also the broker, goes down.
 const celeryInAnOutage = `
 import os, time, celery.signals
-celery.signals.worker_ready.connect(lambda **_: pay.delay(42), weak=False)
+celery.signals.worker_ready.connect(lambda **_: update.delay(42), weak=False)
 
 @celery.signals.task_prerun.connect
 def wait_for_the_outage(**_):
@@ -80,8 +80,8 @@ func TestTheCeleryTaskSurvivesAnOutage(t *testing.T) {
 	time.Sleep(8 * time.Second) // By default, Celery gives up on the broker after 6 s.
 	redis.Start()
 	awaitTask("succeeded in")
-	if got := strings.Count(worker.out.String(), "paying"); got != 1 {
-		t.Errorf("got %d payments, want 1", got)
+	if got := strings.Count(worker.out.String(), "updating"); got != 1 {
+		t.Errorf("got %d updates, want 1", got)
 	}
 }
 
@@ -118,8 +118,8 @@ func TestTheSamplesRunOnTheProductionRedis(t *testing.T) {
 	endQuarantine(t, redis, store)
 	run := func(cmd *exec.Cmd) {
 		cmd.Env = append(cmd.Env, "PAWL_PASSWORD=secret")
-		if out := output(t, cmd); !strings.HasPrefix(out, "paying") {
-			t.Errorf("got %q, want a payment", out)
+		if out := output(t, cmd); !strings.HasPrefix(out, "updating") {
+			t.Errorf("got %q, want an update", out)
 		}
 	}
 	for _, code := range blocks(t, "reference/clients.md", "python", "import") {

@@ -44,8 +44,8 @@ func TestTheProgramsOfTheDocument(t *testing.T) {
 					store = startOnRedis(t)
 				}
 				out := output(t, command(t, change(t, code, documented, store)))
-				if !regexp.MustCompile(`^(paying with token [1-9][0-9]*|paying 42|{"token":"[1-9][0-9]*"})\n$`).MatchString(out) {
-					t.Errorf("got %q, want only the payment", out)
+				if !regexp.MustCompile(`^(updating with token [1-9][0-9]*|updating 42|{"token":"[1-9][0-9]*"})\n$`).MatchString(out) {
+					t.Errorf("got %q, want only the update", out)
 				}
 			})
 		}
@@ -56,10 +56,10 @@ func TestTheProgramsOfTheDocument(t *testing.T) {
 // types. It returns the command that runs the result.
 func oldestTypeScript(t *testing.T, code string) *exec.Cmd {
 	tsc := node(t, npmPackage(t, "clients-users", "typescript/bin/tsc"), "--strict", "--target", "es2022", "--lib", "es2022", "--module", "node16",
-		"--typeRoots", npmPackage(t, "clients", "@types"), "--types", "node", "--skipDefaultLibCheck", "pay.mts")
+		"--typeRoots", npmPackage(t, "clients", "@types"), "--types", "node", "--skipDefaultLibCheck", "update.mts")
 	run := besideIORedis(t, "")
-	run.Args, tsc.Dir = []string{"node", "pay.mjs"}, run.Dir
-	save(t, tsc.Dir, "// pay.mts\n"+code)
+	run.Args, tsc.Dir = []string{"node", "update.mjs"}, run.Dir
+	save(t, tsc.Dir, "// update.mts\n"+code)
 	output(t, tsc)
 	return run
 }
@@ -77,18 +77,18 @@ func TestTheStepsFromAnotherLock(t *testing.T) {
 	for name, workers := range map[string]func(*testing.T, string) [2]worker{
 		"redis-py": func(t *testing.T, store string) [2]worker {
 			requireModule(t, "redis")
-			const pay = "def pay():\n print('paying', flush=True); input()\n"
-			before := pay + sample(t, "python", "import redis", store, "timeout=30, blocking_timeout=5", "timeout=3600, blocking_timeout=0.1")
-			after := pay + sample(t, "python", "import pawlock", store, "ttl=30, wait=5, max_hold=300", "ttl=3600, wait=0.1, max_hold=3600")
+			const update = "def update():\n print('updating', flush=True); input()\n"
+			before := update + sample(t, "python", "import redis", store, "timeout=30, blocking_timeout=5", "timeout=3600, blocking_timeout=0.1")
+			after := update + sample(t, "python", "import pawlock", store, "ttl=30, wait=5, max_hold=300", "ttl=3600, wait=0.1, max_hold=3600")
 			return [2]worker{
 				{func() *exec.Cmd { return python(t, debian, "-c", before) }, "LockError"},
 				{func() *exec.Cmd { return python(t, debian, "-c", after) }, "LockHeldError"},
 			}
 		},
 		"node-redlock": func(t *testing.T, store string) [2]worker {
-			const pay = `const pay = () => (console.log("paying"), new Promise((done) => process.stdin.once("data", () => done(process.stdin.destroy()))));`
-			before := pay + sample(t, "js", "import Redis", store, "30_000", "3_600_000", "retryCount: 25", "retryCount: 0")
-			after := pay + sample(t, "js", "import Redis from \"ioredis\";\nimport { Client", store, "30_000", "3_600_000", "waitMs: 5000", "waitMs: 100")
+			const update = `const update = () => (console.log("updating"), new Promise((done) => process.stdin.once("data", () => done(process.stdin.destroy()))));`
+			before := update + sample(t, "js", "import Redis", store, "30_000", "3_600_000", "retryCount: 25", "retryCount: 0")
+			after := update + sample(t, "js", "import Redis from \"ioredis\";\nimport { Client", store, "30_000", "3_600_000", "waitMs: 5000", "waitMs: 100")
 			return [2]worker{
 				{func() *exec.Cmd {
 					cmd := nodeModule(t, before)
@@ -104,7 +104,7 @@ func TestTheStepsFromAnotherLock(t *testing.T) {
 			both := workers(t, startOnRedis(t))
 			for i, first := range both {
 				holder := startScript(t, first.start())
-				holder.await("paying")
+				holder.await("updating")
 				startScript(t, both[1-i].start()).await(both[1-i].busy)
 				holder.proceed()
 				holder.succeeds()
@@ -122,7 +122,7 @@ func TestMigratingWithNestedLocks(t *testing.T) {
 			requireModule(t, "redis")
 			return python(t, debian, "-c", fmt.Sprintf(`import pawlock, redis
 r, name = redis.Redis.from_url(%q), %q
-def pay(): print("paying", flush=True); input()
+def update(): print("updating", flush=True); input()
 `, store, name)+change(t, blocks(t, page, "python", "client =")[0], documented, store, "timeout=30", "timeout=3600", "wait=5", "wait=600"))
 		},
 		"node-redlock": func(t *testing.T, store string) *exec.Cmd {
@@ -130,7 +130,7 @@ def pay(): print("paying", flush=True); input()
 				import { Client } from "pawlock";
 				const require = createRequire(%q);
 				const redis = new (require("ioredis"))(%q), redlock = new (require("redlock").default)([redis]), name = %q;
-				const pay = () => (console.log("paying"), new Promise((done) => process.stdin.once("data", () => done(process.stdin.destroy()))));
+				const update = () => (console.log("updating"), new Promise((done) => process.stdin.once("data", () => done(process.stdin.destroy()))));
 				%s redis.disconnect();`, npmPackage(t, "clients-users", ""), store, name,
 				change(t, blocks(t, page, "js", "const client")[0], "30_000", "3_600_000", "5000", "600_000")))
 		},
@@ -140,7 +140,7 @@ def pay(): print("paying", flush=True); input()
 			redis := testserver.StartRedis(t, testserver.RedisOptions{})
 			store := "redis://" + redis.Addr
 			worker := startScript(t, command(t, store))
-			worker.await("paying")
+			worker.await("updating")
 			if redis.Do("SET", name, "old worker", "NX") != nil {
 				t.Error("an old worker got the lock")
 			}
@@ -171,12 +171,12 @@ func TestTheRecipeForCelery(t *testing.T) {
 			database := fmt.Sprintf("host=%s port=%s user=postgres", host, port)
 			gate := fmt.Sprintf("SELECT pg_advisory_lock(%d);", len(pool))
 			code := change(t, blocks(t, "reference/python.md", "python", "# tasks.py")[0], documented, "redis://"+redis.Addr, "wait=0", "wait=0, ttl=9",
-				`    print("paying", number)`, fmt.Sprintf(`    import psycopg2
+				`    print("updating", number)`, fmt.Sprintf(`    import psycopg2
     print("querying", flush=True)
     psycopg2.connect(%q).cursor().execute(%q)
 
 import celery.signals
-celery.signals.worker_ready.connect(lambda **_: pay.delay(42), weak=False)`, database, gate))
+celery.signals.worker_ready.connect(lambda **_: update.delay(42), weak=False)`, database, gate))
 			dir := t.TempDir()
 			if err := os.WriteFile(filepath.Join(dir, "tasks.py"), []byte(code), 0o600); err != nil {
 				t.Fatal(err)

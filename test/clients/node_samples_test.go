@@ -24,7 +24,7 @@ for (const locks of [new Client(new Redis(%q, { lazyConnect: true })), new Memor
     db.exec("CREATE TRIGGER count AFTER UPDATE ON invoice BEGIN INSERT INTO writes VALUES (new.id); END");
     for (let id = 0; id < invoices; id++) db.prepare("INSERT INTO invoice VALUES (?, 0)").run(id);
 
-    const calls = await Promise.allSettled(Array.from({ length: 20 }, (_, i) => pay(locks, db, i %% invoices)));
+    const calls = await Promise.allSettled(Array.from({ length: 20 }, (_, i) => update(locks, db, i %% invoices)));
     const errors = calls.flatMap(({ reason }) => reason ?? []);
     assert.deepEqual(errors.filter((error) => invoices > 1 || !(error instanceof LockHeldError)), []);
     assert.equal(db.prepare("SELECT sum(paid) AS n FROM invoice").get().n, invoices);
@@ -52,7 +52,7 @@ db.exec = (sql) => {
   exec(sql);
   if (sql === "COMMIT") deleted = Number(execFileSync("redis-cli", ["-u", url, "DEL", "lock:invoice/42"]));
 };
-await pay(new Client(url), db, 42);
+await update(new Client(url), db, 42);
 assert.deepEqual([deleted, db.prepare("SELECT paid FROM invoice").get().paid], [1, 1]);`
 
 func TestTheFencingSampleForNodeReportsItsCommit(t *testing.T) {
@@ -62,7 +62,7 @@ func TestTheFencingSampleForNodeReportsItsCommit(t *testing.T) {
 	output(t, newest(t, nodeModule(t, sample+fmt.Sprintf(payerThatLosesItsLock, startOnRedis(t)))))
 }
 
-// Each caller is a copy of the sample, with its own client. Its payment reads a balance, yields, and writes it back.
+// Each caller is a copy of the sample, with its own client. Its update reads a balance, yields, and writes it back.
 const twentyCopies = `%s
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -72,7 +72,7 @@ for (const keys of [20, 1]) {
   const balances = Array(keys).fill(0);
   await Promise.all(Array.from({ length: 20 }, async (_, i) => {
     const n = i %% keys;
-    const pay = async () => {
+    const update = async () => {
       const balance = balances[n];
       await sleep(2);
       balances[n] = balance + 1;
@@ -85,14 +85,14 @@ for (const keys of [20, 1]) {
 func TestTheOtherSamplesForNodeBearTwentyCallers(t *testing.T) {
 	t.Parallel()
 	imports, key := regexp.MustCompile(`(?m)^import .*\n`), regexp.MustCompile(`"(invoice/42|invoices|account/\d)"`)
-	payment := regexp.MustCompile(`console\.log\(.paying.*\);`)
+	payment := regexp.MustCompile(`console\.log\(.updating.*\);`)
 	for page, begin := range map[string]string{
 		"start/node.md": "import", "reference/clients.md": "import", "guides/migrating.md": "import Redis from \"ioredis\";\nimport { Client",
 	} {
 		for i, code := range blocks(t, page, "js", begin) {
 			t.Run(fmt.Sprint(page, "/", i), func(t *testing.T) {
 				body := key.ReplaceAllString(imports.ReplaceAllString(change(t, code, documented, startOnRedis(t)), ""), "$0 + n")
-				body = strings.NewReplacer(".run(({", ".run(async ({", "waitMs: 5000", "waitMs: 60_000").Replace(payment.ReplaceAllString(body, "await pay();"))
+				body = strings.NewReplacer(".run(({", ".run(async ({", "waitMs: 5000", "waitMs: 60_000").Replace(payment.ReplaceAllString(body, "await update();"))
 				output(t, besideIORedis(t, fmt.Sprintf(twentyCopies, strings.Join(imports.FindAllString(code, -1), ""), body)))
 			})
 		}

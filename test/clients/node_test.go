@@ -70,8 +70,8 @@ func TestTheFirstSamplesForNode(t *testing.T) {
 	store := startOnRedis(t)
 	for _, page := range []string{"start/node.md", "../clients/node/README.md"} {
 		code := change(t, blocks(t, page, "js", "import")[0], documented, store)
-		if got := output(t, besideIORedis(t, code)); !strings.HasPrefix(got, "paying with token ") {
-			t.Errorf("%s: got %q, want the payment", page, got)
+		if got := output(t, besideIORedis(t, code)); !strings.HasPrefix(got, "updating with token ") {
+			t.Errorf("%s: got %q, want the update", page, got)
 		}
 	}
 }

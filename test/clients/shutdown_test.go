@@ -27,7 +27,7 @@ func TestTheShutdownSamplesFreeTheKeyOnSIGTERM(t *testing.T) {
 			store := startOnRedis(t)
 			cmd := command(t, store)
 			s := startScript(t, cmd)
-			s.await("paying")
+			s.await("updating")
 			if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
 				t.Fatal(err)
 			}

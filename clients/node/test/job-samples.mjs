@@ -26,7 +26,7 @@ function setUp(t, client = new MemoryClient()) {
   const counts = { runs: 0 };
   const run = (code, then = () => {}, handle = undefined) => {
     const work = async (argument) => (counts.runs++, then(argument));
-    return new AsyncFunction("client", "LockHeldError", "sendReport", "schedule", "pay", "sent", code)(client, LockHeldError, work, work, work, handle);
+    return new AsyncFunction("client", "LockHeldError", "writeReport", "schedule", "update", "sent", code)(client, LockHeldError, work, work, work, handle);
   };
   return { client, counts, run };
 }
@@ -92,7 +92,7 @@ test("election: a candidate warns of an outage, and does not lead", async (t) =>
   assert.equal(counts.runs, 0);
 });
 
-const [SENDER, WORKER] = HANDLE.slice(HANDLE.indexOf("const handle")).replace(/console\.log\(.*\);/, "await pay();").split("\n\n");
+const [SENDER, WORKER] = HANDLE.slice(HANDLE.indexOf("const handle")).replace(/console\.log\(.*\);/, "await update();").split("\n\n");
 
 async function sendJob(t) {
   const { client, counts, run } = setUp(t);

@@ -45,10 +45,10 @@ class Sample(unittest.TestCase):
             then()
 
         def printed(text, *_):
-            if text.startswith("paying"):
+            if text.startswith("updating"):
                 work()
 
-        self.names.update(client=self.client, print=printed, send_report=work, schedule=work)
+        self.names.update(client=self.client, print=printed, write_report=work, schedule=work)
         with mock.patch("pawlock.Client", return_value=self.client):
             exec(code, self.names)  # noqa: S102 - it is the manual's
 

@@ -36,7 +36,7 @@ async def set_up():
         set_up_django()
         return "increment", (None, 1)
     if LIBRARY == "engine":
-        return "pay", (locks, open_engine(), 42)
+        return "update", (locks, open_engine(), 42)
     return "deposit", (locks, open_engine() if LIBRARY.endswith("session") else await open_pool(), 1)
 
 
