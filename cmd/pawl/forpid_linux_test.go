@@ -29,7 +29,7 @@ func TestAScriptThatDiesDuringTheWaitGetsNoLock(t *testing.T) {
 	awaitWaiter(t, url, "k")
 
 	_ = script.Process.Kill()
-	polltest.Until(t, "the end of the script", func() bool { return !alive(pid) })
+	polltest.Until(t, "the end of the script", func() bool { return state(pid) == "Z" })
 	ask(t, url, "release", "k", "--handle-file", file)
 
 	if ws := waiter.wait(); ws.ExitStatus() != exitInternal || !strings.Contains(waiter.stderr.String(), "process "+pid+" has exited") {
