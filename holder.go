@@ -6,17 +6,16 @@ import (
 	"sync"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 )
 
 // A holder is the client as a backend with a [driver.Traits].Pace sees it. Such a store can lose leases,
 // and may notice that before their next renewals.
 type holder struct {
 	keeper   *keeper
-	watchers sync.Map // the set of ctxvalue.Watcher values
+	watchers sync.Map // the set of driver.CloseWatcher values
 }
 
-// RenewNow implements ctxvalue.Holder.
+// RenewNow implements driver.Renewer.
 func (h *holder) RenewNow(keys []string) {
 	slices.Sort(keys)
 	for _, k := range h.keeper.all() {
@@ -29,8 +28,8 @@ func (h *holder) RenewNow(keys []string) {
 	}
 }
 
-// Register implements ctxvalue.Holder.
-func (h *holder) Register(w ctxvalue.Watcher) {
+// Register implements driver.Renewer.
+func (h *holder) Register(w driver.CloseWatcher) {
 	if _, known := h.watchers.Load(w); !known {
 		h.watchers.Store(w, true)
 	}
@@ -40,7 +39,7 @@ func (h *holder) Register(w ctxvalue.Watcher) {
 func (h *holder) closed() {
 	var told sync.WaitGroup
 	for w := range h.watchers.Range {
-		told.Go(func() { w.(ctxvalue.Watcher).HolderClosed(h) })
+		told.Go(func() { w.(driver.CloseWatcher).RenewerClosed(h) })
 	}
 	told.Wait()
 }
@@ -53,10 +52,12 @@ type heldBackend struct {
 
 // Acquire implements driver.Backend.
 func (b heldBackend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	return b.Backend.Acquire(ctxvalue.WithHolder(ctx, b.holder), c)
+	c.Renewer = b.holder
+	return b.Backend.Acquire(ctx, c)
 }
 
 // Renew implements driver.Backend.
 func (b heldBackend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	return b.Backend.Renew(ctxvalue.WithHolder(ctx, b.holder), c)
+	c.Renewer = b.holder
+	return b.Backend.Renew(ctx, c)
 }

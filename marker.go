@@ -9,7 +9,6 @@ import (
 	"io/fs"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/handle"
 	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/term"
@@ -30,13 +29,9 @@ func markerKey(h handle.Handle) string {
 	return "pawl-resumed/" + hex.EncodeToString(sum[:16])
 }
 
-// acquireMarker makes one attempt to acquire the marker for h. It returns nil and no error if the caller
-// is the CLI, or if the store will never grant the marker.
+// acquireMarker makes one attempt to acquire the marker for h. It returns nil and no error if the store
+// will never grant the marker.
 func (c *Client) acquireMarker(ctx context.Context, h handle.Handle) (*Lease, error) {
-	if ctxvalue.HandleShared(ctx) {
-		return nil, nil
-	}
-
 	own := &Client{shared: c.shared, holdsMarkers: true}
 	own.opts = Options{TTL: h.TTL, Grace: c.opts.Grace, Drift: c.opts.Drift, Handover: 1, Label: c.opts.Label, Observer: new(Observer)}
 	marker, err := own.Mutex(markerKey(h)).TryAcquire(ctx)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/dice"
 	"github.com/pawlock/pawl/internal/workers"
 )
@@ -43,6 +42,7 @@ func (w *waiter) nextAlarm(roundTrip time.Duration) (alarm, time.Duration) {
 func (w *waiter) wait(roundTrip time.Duration) error {
 	c := w.lock.client
 	claim := w.claim // copied, because the backend may use it after wait has returned
+	claim.Lifetime = c.closed
 	held := w.answer.held
 	w.reportWaiting(held)
 	ctx, stop := c.whileOpen(w.ctx)
@@ -56,7 +56,7 @@ func (w *waiter) wait(roundTrip time.Duration) error {
 	defer cancel()
 	sent := c.now()
 	r, pending := workers.Ask(bounded, c.workers, limit, func(context.Context) (struct{}, error) {
-		return struct{}{}, c.backend.Wait(ctxvalue.WithLifetime(bounded, c.closed), claim, held)
+		return struct{}{}, c.backend.Wait(bounded, claim, held)
 	})
 	ended := workers.Why(bounded) != nil
 	if ended && reason == finalTryAlarm {

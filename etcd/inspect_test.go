@@ -7,6 +7,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/pawlock/pawl/driver"
 )
 
 func TestInspectRequestsTheTTLsConcurrently(t *testing.T) {
@@ -26,7 +28,7 @@ func TestInspectRequestsTheTTLsConcurrently(t *testing.T) {
 		}
 		return send()
 	})
-	state, err := r.Inspect(t.Context(), "k", 100)
+	state, err := r.Inspect(t.Context(), "k", driver.Query{Limit: 100})
 	if err != nil || overlap.Err() != context.Canceled {
 		t.Fatalf("got %v and %v, want a second request before the first response", err, overlap.Err())
 	}

@@ -30,7 +30,7 @@ func TestAClientWithoutAConnectionCannotLock(t *testing.T) {
 		}
 		_, errs["Acquire"] = b.Acquire(ctx, r.claim("free"))
 		_, errs["Renew"] = b.Renew(ctx, held)
-		_, errs["Inspect"] = b.Inspect(ctx, "k", 1)
+		_, errs["Inspect"] = b.Inspect(ctx, "k", driver.Query{Limit: 1})
 		errs["List"] = nil
 		for _, err := range b.List(ctx, "") {
 			errs["List"] = err
@@ -50,7 +50,7 @@ func TestAClientWithoutAConnectionCanReadAFreeKey(t *testing.T) {
 	r := newRig(t)
 	b := r.withoutConnection()
 	b.hedgeDelay = func(_ context.Context, n int) time.Duration { return time.Microsecond << (4 * min(n, 6)) } // duplicates must not panic either
-	if state, err := b.Inspect(t.Context(), "k", 1); err != nil || len(state.Holders) > 0 {
+	if state, err := b.Inspect(t.Context(), "k", driver.Query{Limit: 1}); err != nil || len(state.Holders) > 0 {
 		t.Errorf("Inspect: got %+v and %v, want a free key", state, err)
 	}
 	for h, err := range b.List(t.Context(), "") {

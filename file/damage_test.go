@@ -75,7 +75,7 @@ func TestDamageStopsEveryOperationAndSaysWhatToDo(t *testing.T) {
 	if err := os.WriteFile(path, image[:100], 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_, inspected := b.Inspect(t.Context(), "k", 1)
+	_, inspected := b.Inspect(t.Context(), "k", driver.Query{Limit: 1})
 	var listed error
 	for _, err := range b.List(t.Context(), "") {
 		listed = err
@@ -211,7 +211,7 @@ func TestKilledWriterLeavesTheRecordBeforeOrAfter(t *testing.T) {
 		if err := os.WriteFile(path, image, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		st, err := b.Inspect(t.Context(), "k", driver.Unlimited)
+		st, err := b.Inspect(t.Context(), "k", driver.Query{Limit: driver.Unlimited})
 		if err != nil {
 			t.Fatal(err)
 		}

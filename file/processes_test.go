@@ -303,7 +303,7 @@ func stayInLine(b driver.Backend, dir, name string) error {
 		return err
 	}
 	for ; ; time.Sleep(10 * time.Millisecond) { // keeps the backend in use
-		if _, err := b.Inspect(context.Background(), c.Key, 1); err != nil {
+		if _, err := b.Inspect(context.Background(), c.Key, driver.Query{Limit: 1}); err != nil {
 			return err
 		}
 	}

@@ -24,7 +24,7 @@ func TestRebootEndsClaimsAndTokensGoOn(t *testing.T) {
 	after.since.Store(int64(time.Second)) // the time since boot starts again
 	after.stepWall(-1000 * time.Hour)     // the hardware clock's battery was empty
 	b = after.open(t, dir)
-	st, err := b.Inspect(t.Context(), "k", driver.Unlimited)
+	st, err := b.Inspect(t.Context(), "k", driver.Query{Limit: driver.Unlimited})
 	if err != nil || len(st.Holders) != 0 || st.Last != c.Grant.Token {
 		t.Errorf("Inspect after the reboot: got %+v, %v, want nobody and the last token %d", st, err, c.Grant.Token)
 	}

@@ -29,7 +29,7 @@ func TestUnusedRecordsAreRemovedAndTheirTokensRemembered(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	st, err := b.Inspect(t.Context(), released.Key, 0)
+	st, err := b.Inspect(t.Context(), released.Key, driver.Query{})
 	if err != nil {
 		t.Fatal(err)
 	}

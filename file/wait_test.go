@@ -126,7 +126,7 @@ func TestStoppedProcessWithALockBlocksNobodyForLong(t *testing.T) {
 	_, err = b.Renew(ctx, holder)
 	wantErr(t, "Renew of a busy record", err, driver.ErrRefused)
 	wantErr(t, "Renew of a busy record", err, context.DeadlineExceeded)
-	st, err := b.Inspect(t.Context(), "k", 1)
+	st, err := b.Inspect(t.Context(), "k", driver.Query{Limit: 1})
 	if err != nil || len(st.Holders) != 1 || st.Waiting != 1 {
 		t.Errorf("Inspect of a busy record: got %+v, %v, want a holder and a waiter", st, err)
 	}

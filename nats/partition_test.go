@@ -180,7 +180,7 @@ func TestAClientLeavesAServerThatIsCutOffFromItsPeers(t *testing.T) {
 		awaitGrant(t, nats.New(dial(t, c.addr(2)), nil))
 		stranded := nats.New(dial(t, c.addr(1)), nil)
 		polltest.Until(t, "the minority reports that it has no leader", func() bool {
-			_, err := stranded.Inspect(t.Context(), "free", 0)
+			_, err := stranded.Inspect(t.Context(), "free", driver.Query{AllowStale: true})
 			return errors.As(err, new(*jetstream.APIError))
 		})
 		polltest.UntilNil(t, "a try that no freeze delays", func() error {

@@ -46,7 +46,7 @@ func TestSettingsOfTLS(t *testing.T) {
 	impatient, err := hangsUp.Open()
 	must(t, err)
 	defer impatient.Close()
-	_, err = impatient.Inspect(t.Context(), "k", 0)
+	_, err = impatient.Inspect(t.Context(), "k", driver.Query{AllowStale: true})
 	must(t, err)
 	for _, url := range []string{
 		"nats://" + strict + trust + "&cert=" + certs.ClientCert + "&key=" + certs.ClientKey,

@@ -117,7 +117,7 @@ func (c *cluster) holds(t testing.TB, key string, want ...int) {
 func (c *cluster) having(t testing.TB, key string) (got []int) {
 	t.Helper()
 	for i, s := range c.servers {
-		st, err := memory.New(s.store).Inspect(context.Background(), key, 10)
+		st, err := memory.New(s.store).Inspect(context.Background(), key, driver.Query{Limit: 10, AllowStale: true})
 		if err != nil {
 			t.Fatal(err)
 		}

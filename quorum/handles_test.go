@@ -314,7 +314,7 @@ func TestTheNodesHearThatAClaimIsDetached(t *testing.T) {
 		p.renew(claim)
 		time.Sleep(100 * ms)
 		for i, node := range p.lines {
-			if s, err := node.Inspect(t.Context(), "k", 1); err != nil || !s.Holders[0].Persist || s.Holders[0].Local {
+			if s, err := node.Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true}); err != nil || !s.Holders[0].Persist || s.Holders[0].Local {
 				t.Errorf("node %d: got %+v, %v, want Persist without Local", i, s, err)
 			}
 		}

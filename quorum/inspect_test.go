@@ -33,7 +33,7 @@ func TestAClaimThatWasReleasedIsNotSeen(t *testing.T) {
 		var listed int
 		took(t, 20*ms, "Inspect while two nodes still have the claim", func() {
 			var err error
-			if st, err = q.Inspect(context.Background(), "k", 10); err != nil {
+			if st, err = q.Inspect(context.Background(), "k", driver.Query{Limit: 10, AllowStale: true}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -90,7 +90,7 @@ func TestAClaimThatAMajorityMayHaveIsSeen(t *testing.T) {
 func (p *process) sees(t *testing.T, want time.Duration, claim driver.Claim) {
 	t.Helper()
 	took(t, want, "Inspect", func() {
-		st, err := p.Inspect(context.Background(), claim.Key, 10)
+		st, err := p.Inspect(context.Background(), claim.Key, driver.Query{Limit: 10, AllowStale: true})
 		if err != nil || len(st.Holders) != 1 || st.Holders[0].ID != claim.ID {
 			t.Errorf("Inspect: got %+v, %v, want the claim %s", st.Holders, err, claim.ID)
 		}

@@ -428,7 +428,7 @@ func TestANewClientDoesNotTrustAClockThatWasSetAhead(t *testing.T) {
 // end releases the only holder of key in the store s.
 func end(t *testing.T, s *memory.Store, key string) {
 	b := memory.New(s)
-	st, err := b.Inspect(t.Context(), key, 1)
+	st, err := b.Inspect(t.Context(), key, driver.Query{Limit: 1, AllowStale: true})
 	if err != nil || len(st.Holders) != 1 {
 		t.Fatalf("Inspect: got %+v, %v, want one holder", st, err)
 	}

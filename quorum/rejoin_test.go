@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/quorum"
@@ -79,7 +78,7 @@ func TestARejoinThatWasNotSentDoesNotDelayTheNewsOfALoss(t *testing.T) {
 				c.servers[0].set(away)
 			}
 			n[0].Probe = func(ctx context.Context, _ string) (quorum.Facts, error) {
-				_, err := n[0].Backend.Inspect(ctx, "k", 1)
+				_, err := n[0].Backend.Inspect(ctx, "k", driver.Query{Limit: 1, AllowStale: true})
 				return quorum.Facts{}, err
 			}
 			b, err := quorum.New(n, nil)
@@ -93,7 +92,7 @@ func TestARejoinThatWasNotSentDoesNotDelayTheNewsOfALoss(t *testing.T) {
 			time.Sleep(ttl / 3)
 			claim = p.renew(claim)
 			time.Sleep(ttl / 3)
-			st, err := n[1].Backend.Inspect(t.Context(), "k", 1)
+			st, err := n[1].Backend.Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true})
 			if err != nil || n[1].Backend.Release(t.Context(), st.Holders[0].Claim) != nil {
 				t.Fatalf("end the hold of one node: %v", err)
 			}
@@ -151,8 +150,8 @@ func TestInspectCountsTheServersThatNeedNoRejoin(t *testing.T) {
 		p := c.process(t, nil)
 		counts := func(when string, want int) {
 			t.Helper()
-			var got ctxvalue.ServerCount
-			if _, err := p.Inspect(ctxvalue.CountServers(t.Context(), &got), "k", 1); err != nil || got.Holding != want || got.All != 3 {
+			state, err := p.Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true, Servers: true})
+			if got := state.Servers; err != nil || got.Holding != want || got.All != 3 {
 				t.Errorf("%s: got %+v and %v, want %d of 3", when, got, err, want)
 			}
 			synctest.Wait()

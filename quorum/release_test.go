@@ -64,7 +64,7 @@ func TestAnErrorSaysWhyEachDeadNodeHasFailed(t *testing.T) {
 		for _, s := range c.servers {
 			s.set(dead)
 		}
-		if _, err := p.Inspect(t.Context(), "k", 1); err == nil || strings.Count(err.Error(), errDead.Error()) != 3 {
+		if _, err := p.Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true}); err == nil || strings.Count(err.Error(), errDead.Error()) != 3 {
 			t.Errorf("got %v, want the error of each of three nodes", err)
 		}
 	})

@@ -197,8 +197,8 @@ func (l *line) Revoke(ctx context.Context, key, id string, n driver.Notice) erro
 	return err
 }
 
-func (l *line) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
-	return carry(ctx, l, "inspect", func(ctx context.Context) (driver.State, error) { return l.Backend.Inspect(ctx, key, limit) })
+func (l *line) Inspect(ctx context.Context, key string, q driver.Query) (driver.State, error) {
+	return carry(ctx, l, "inspect", func(ctx context.Context) (driver.State, error) { return l.Backend.Inspect(ctx, key, q) })
 }
 
 func (l *line) List(ctx context.Context, prefix string) iter.Seq2[driver.Holder, error] {

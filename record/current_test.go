@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/record"
 )
@@ -39,14 +38,14 @@ func TestInspectOfTheCurrentStateAsksAConfirmer(t *testing.T) {
 		}
 		s.stale = &old
 		b := record.New(s, traits)
-		if state, err := b.Inspect(ctx, "k", 1); err != nil || len(state.Holders) != 1 {
+		if state, err := b.Inspect(ctx, "k", driver.Query{Limit: 1, AllowStale: true}); err != nil || len(state.Holders) != 1 {
 			t.Errorf("a plain look: got %v and %v, want the old holder", state, err)
 		}
-		if _, err := b.Inspect(ctxvalue.RequireCurrent(ctx), "k", 1); !errors.Is(err, driver.ErrRefused) || !errors.Is(err, s.confirmErr) {
+		if _, err := b.Inspect(ctx, "k", driver.Query{Limit: 1}); !errors.Is(err, driver.ErrRefused) || !errors.Is(err, s.confirmErr) {
 			t.Errorf("without a majority: got %v, want ErrRefused with the cause", err)
 		}
 		s.confirmErr = nil
-		if state, err := b.Inspect(ctxvalue.RequireCurrent(ctx), "k", 1); err != nil || len(state.Holders) != 0 {
+		if state, err := b.Inspect(ctx, "k", driver.Query{Limit: 1}); err != nil || len(state.Holders) != 0 {
 			t.Errorf("with a majority: got %v and %v, want no holder", state, err)
 		}
 	})

@@ -34,7 +34,7 @@ func TestReadersRecoverAfterOneWrite(t *testing.T) {
 			if i < 40 {
 				continue
 			}
-			if state, err := record.New(s, traits).Inspect(t.Context(), "k", 0); err == nil && state.Waiting == 0 {
+			if state, err := record.New(s, traits).Inspect(t.Context(), "k", driver.Query{AllowStale: true}); err == nil && state.Waiting == 0 {
 				return
 			}
 		}

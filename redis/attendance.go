@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/redis/internal/failure"
 	"github.com/pawlock/pawl/redis/internal/roll"
 )
@@ -105,7 +104,7 @@ func (a *attendance) admit(ctx context.Context, c driver.Claim, k keys, acquire 
 	if c.Downgrade { // it adds no holder
 		return a.extend(ctx, c, k, func() (driver.Grant, error) { return acquire(admission{}) })
 	}
-	a.enter(ctx, c)
+	a.enter(c)
 	defer a.leave()
 
 	var err error
@@ -148,7 +147,7 @@ func (a *attendance) admitOnce(ctx context.Context, c driver.Claim, k keys, acqu
 	}
 
 	g, err := acquire(adm)
-	if !a.record(ctx, request, c, home, g, err) {
+	if !a.record(request, c, home, g, err) {
 		return driver.Grant{}, errOvertaken
 	}
 	return g, err
@@ -187,7 +186,7 @@ func (a *attendance) extend(ctx context.Context, c driver.Claim, k keys, send fu
 	if a == nil {
 		return send()
 	}
-	a.enter(ctx, c)
+	a.enter(c)
 	defer a.leave()
 
 	home, err := a.b.node.Home(ctx, k.lock)
@@ -202,7 +201,7 @@ func (a *attendance) extend(ctx context.Context, c driver.Claim, k keys, send fu
 		a.mu.Unlock()
 
 		g, err := send()
-		if a.record(ctx, request, c, home, g, err) {
+		if a.record(request, c, home, g, err) {
 			return g, err
 		}
 	}
@@ -232,9 +231,9 @@ func (a *attendance) attends(home string) bool {
 }
 
 // enter keeps the client on its rolls until leave.
-func (a *attendance) enter(ctx context.Context, c driver.Claim) {
-	if holder := ctxvalue.HolderOf(ctx); holder != nil {
-		holder.Register(a)
+func (a *attendance) enter(c driver.Claim) {
+	if c.Renewer != nil {
+		c.Renewer.Register(a)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -249,8 +248,8 @@ func (a *attendance) leave() {
 }
 
 // record enters the result of request in the ledger. It reports false if a success must not count.
-func (a *attendance) record(ctx context.Context, request roll.Request, c driver.Claim, home string, g driver.Grant, err error) bool {
-	claim := roll.Claim{ID: c.ID, Key: c.Key, Token: g.Token, Home: home, TTL: c.TTL, Holder: ctxvalue.HolderOf(ctx)}
+func (a *attendance) record(request roll.Request, c driver.Claim, home string, g driver.Grant, err error) bool {
+	claim := roll.Claim{ID: c.ID, Key: c.Key, Token: g.Token, Home: home, TTL: c.TTL, Holder: c.Renewer}
 	held, isHeld := errors.AsType[*driver.HeldError](err)
 	lost, isLost := errors.AsType[*driver.LostError](err)
 

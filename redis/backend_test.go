@@ -92,7 +92,7 @@ func TestErrorsDistinguishARefusalFromAnUnknownOutcome(t *testing.T) {
 			c := mutex()
 			_, errAcquire := b.Acquire(t.Context(), c)
 			_, errRenew := b.Renew(t.Context(), c)
-			_, errInspect := b.Inspect(t.Context(), "k", 1)
+			_, errInspect := b.Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true})
 			errRelease := b.Release(t.Context(), c)
 			errRevoke := b.Revoke(t.Context(), "k", c.ID, driver.Notice{})
 			for call, err := range map[string]error{"Acquire": errAcquire, "Renew": errRenew, "Inspect": errInspect, "Release": errRelease, "Revoke": errRevoke} {
@@ -170,7 +170,7 @@ func TestAMalformedResponseIsAnError(t *testing.T) {
 		if err == nil || errors.Is(err, driver.ErrHeld) || errors.Is(err, driver.ErrLost) || errors.Is(err, driver.ErrRefused) {
 			t.Errorf("Acquire that is answered %v: got %v, want an error that leaves the outcome open", answer, err)
 		}
-		_, err = b.Inspect(t.Context(), "k", 1)
+		_, err = b.Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true})
 		if err == nil {
 			t.Errorf("Inspect that is answered %v: got no error", answer)
 		}

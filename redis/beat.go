@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/redis/internal/roll"
 )
 
@@ -117,9 +116,9 @@ func (a *attendance) exchange(ctx context.Context, s *seat) error {
 	return a.greet(ctx, &greeting{seat: s, ask: ask})
 }
 
-// HolderClosed implements ctxvalue.Watcher. It signs off unless another client uses the backend,
+// RenewerClosed implements driver.CloseWatcher. It signs off unless another client uses the backend,
 // because many programs close only their pawl.Client, and exit.
-func (a *attendance) HolderClosed(holder ctxvalue.Holder) {
+func (a *attendance) RenewerClosed(holder driver.Renewer) {
 	a.mu.Lock()
 	a.ledger.HolderClosed(holder)
 	a.mu.Unlock()

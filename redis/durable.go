@@ -192,7 +192,7 @@ func (b *backend) undo(ctx context.Context, conn Conn, k keys, g driver.Grant) (
 		lastToken := g.Token + uint64(g.Block) - 1
 		args := []any{g.Holder, g.Token, keep, receipt, lastToken}
 		if b.shortens(k) {
-			args = append(args, shortLife(ctx, g.Holder))
+			args = append(args, shortLife(g.Holder, false))
 		}
 		r, err = b.runOn(ctx, conn, releaseScript, k, args...)
 		return err

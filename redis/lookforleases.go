@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pawlock/pawl/internal/ctxvalue"
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/redis/internal/roll"
 )
 
@@ -124,9 +124,9 @@ func (a *attendance) vouchesFor(owner, id string, apart bool, c roll.Claim, left
 
 // tellHolders makes the holders renew the claims now, so that they learn of a loss.
 func tellHolders(claims []roll.Claim) {
-	keys := map[ctxvalue.Holder][]string{}
+	keys := map[driver.Renewer][]string{}
 	for _, c := range claims {
-		if holder, ok := c.Holder.(ctxvalue.Holder); ok {
+		if holder, ok := c.Holder.(driver.Renewer); ok {
 			keys[holder] = append(keys[holder], c.Key)
 		}
 	}

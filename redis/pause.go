@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/redis/internal/roll"
 )
@@ -76,15 +75,15 @@ func (e *QuarantineError) PausedFor() (atLeast, atMost time.Duration, ok bool) {
 // errNameless means that a server can have no quarantine.
 var errNameless = errors.New("the server tells scripts no replication ID or run ID")
 
-// reportPauses answers q. key chooses the server, unless q is about all.
-func (a *attendance) reportPauses(ctx context.Context, q *ctxvalue.PauseQuery, key string) error {
+// pauses describes the pauses of the servers in scope.
+func (a *attendance) pauses(ctx context.Context, key string, scope driver.PauseScope) ([]string, error) {
 	lock := a.b.names.lock(key)
 	home, err := a.b.node.Home(ctx, lock)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	lockOn := map[string]string{home: lock}
-	for slot := uint16(0); q.AllServers && a.b.sharded && slot < slotCount; slot++ {
+	for slot := uint16(0); scope == driver.AllServers && a.b.sharded && slot < slotCount; slot++ {
 		name := a.b.names.inSlot("", slot)
 		if home, err := a.b.node.Home(ctx, name); err == nil {
 			lockOn[home] = name
@@ -92,17 +91,23 @@ func (a *attendance) reportPauses(ctx context.Context, q *ctxvalue.PauseQuery, k
 	}
 
 	var servers sync.WaitGroup
+	var mu sync.Mutex
+	var pauses []string // guarded by mu
 	for _, lock := range lockOn {
 		servers.Go(func() {
-			if pause, _ := a.pauseOf(ctx, lock); pause != nil {
-				q.Report(pause)
-			} else if pause := a.b.explicitPause(ctx); pause != nil {
-				q.Report(pause)
+			pause, _ := a.pauseOf(ctx, lock)
+			if pause == nil {
+				pause = a.b.explicitPause(ctx)
+			}
+			if pause != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				pauses = append(pauses, pause.Error())
 			}
 		})
 	}
 	servers.Wait()
-	return nil
+	return pauses, nil
 }
 
 // explicitPause returns the explicit quarantine that the marker records, if it still lasts.

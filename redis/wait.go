@@ -73,7 +73,7 @@ func (b *backend) Wait(ctx context.Context, c driver.Claim, h *driver.HeldError)
 		// The subscription was not confirmed when the Acquire was sent, so a notification may have
 		// been missed. Subscribe, and return on confirmation, so that the caller retries.
 		if c.Queue {
-			if id, ok := driver.ParseID(c.ID); ok && b.wakeup.listen(ctx, b.channel(id.Client, b.names.of(c.Key)), pause) {
+			if id, ok := driver.ParseID(c.ID); ok && b.wakeup.listen(ctx, c.Lifetime, b.channel(id.Client, b.names.of(c.Key)), pause) {
 				return nil
 			}
 		}
@@ -106,7 +106,7 @@ func (b *backend) waitUntilFree(ctx context.Context, c driver.Claim, h *driver.H
 	defer b.wakeup.forget(waiter)
 	b.wakeup.expect(waiter, channel, pause)
 	called, listening := b.wakeup.calls(waiter)
-	if !listening && b.wakeup.listen(ctx, channel, pause) {
+	if !listening && b.wakeup.listen(ctx, c.Lifetime, channel, pause) {
 		b.wakeup.expect(waiter, channel, pause)
 		called, _ = b.wakeup.calls(waiter)
 	}

@@ -170,7 +170,7 @@ func TestADamagedObjectIsNamedAndNotOverwritten(t *testing.T) {
 		text := damage(server.Objects(name)[name])
 		server.Set(name, text)
 		_, taken := connect(t, server).Acquire(t.Context(), mutex("k"))
-		_, shown := connect(t, server).Inspect(t.Context(), "k", 1)
+		_, shown := connect(t, server).Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true})
 		for _, err := range []error{taken, shown} {
 			if kind(err) != "final" || !strings.Contains(err.Error(), name) {
 				t.Errorf("%q: got %v, want ErrUnsupported with %s", text, err, name)

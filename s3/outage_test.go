@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/s3test"
 )
 
@@ -30,7 +31,7 @@ func TestWaitersKeepTheirPlacesInAShortOutage(t *testing.T) {
 				server, begins := new(s3test.Server), time.Now().Add(from)
 				observer := connect(t, server)
 				time.AfterFunc(from+45*time.Second, func() {
-					if s, err := observer.Inspect(t.Context(), "k", 9); err != nil || s.Waiting != 5 || s.Holders[5].Age < 45*time.Second {
+					if s, err := observer.Inspect(t.Context(), "k", driver.Query{Limit: 9, AllowStale: true}); err != nil || s.Waiting != 5 || s.Holders[5].Age < 45*time.Second {
 						t.Errorf("got %d waiters and %v, want the 5 from before the outage", s.Waiting, err)
 					}
 				})

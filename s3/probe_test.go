@@ -283,7 +283,7 @@ func TestTheProbeOverwritesNoObjectOfAnotherProgram(t *testing.T) {
 func TestReadersWriteNothing(t *testing.T) {
 	server := new(s3test.Server)
 	b := connect(t, server)
-	if _, err := b.Inspect(t.Context(), "k", 1); err != nil {
+	if _, err := b.Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true}); err != nil {
 		t.Fatal(err)
 	}
 	listed(t, b, "")

@@ -27,6 +27,6 @@ func (b resendingBackend) Release(ctx context.Context, c driver.Claim) error {
 }
 
 // Inspect implements driver.Backend.
-func (b resendingBackend) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
-	return retry.IfDisconnected(ctx, func() (driver.State, error) { return b.Backend.Inspect(ctx, key, limit) })
+func (b resendingBackend) Inspect(ctx context.Context, key string, q driver.Query) (driver.State, error) {
+	return retry.IfDisconnected(ctx, func() (driver.State, error) { return b.Backend.Inspect(ctx, key, q) })
 }

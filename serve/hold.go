@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/handle"
 )
 
@@ -65,7 +64,7 @@ func (h *Handler) periodLeft(ctx context.Context, of handle.Handle) (time.Durati
 	}
 
 	// The handle does not say how much of the period has passed by now, so ask the store.
-	holder, err := h.holder(ctx, of.Key)
+	holder, err := h.holder(ctx, of.Key, driver.Query{Limit: 1, AllowStale: true})
 	if holder == nil || holder.ID != of.ID {
 		return of.Every, err // the claim's age is unknown, so assume that the whole period remains
 	}
@@ -135,11 +134,8 @@ func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 		}
 	}
 
-	values := context.Background()
-	if u.singleUse {
-		values = ctxvalue.PromiseSingleUse(values)
-	}
-	repeated, err := h.releases.do(c, func(c driver.Claim) error { return h.endWith(values, c) })
+	c.SingleUse = u.singleUse
+	repeated, err := h.releases.do(c, h.end)
 
 	switch {
 	case repeated && notForced(err):
@@ -165,7 +161,7 @@ func (h *Handler) outdated(c driver.Claim) (bool, error) {
 		return false, nil // it can't have been downgraded
 	}
 	state, err := request(context.Background(), h, attemptTimeout, func(ctx context.Context) (driver.State, error) {
-		return h.backend.Inspect(ctxvalue.RequireCurrent(ctx), c.Key, driver.Unlimited)
+		return h.backend.Inspect(ctx, c.Key, driver.Query{Limit: driver.Unlimited})
 	})
 	return slices.ContainsFunc(state.Holders, func(o driver.Holder) bool { return o.ID == c.ID && o.Units() < c.Units() }), err
 }

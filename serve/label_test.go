@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/serve"
 )
@@ -31,7 +32,7 @@ func TestACallerWithoutALabelIsShownByItsAddress(t *testing.T) {
 		r.RemoteAddr = test.from
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)
-		state, err := store.Inspect(t.Context(), test.key, 2)
+		state, err := store.Inspect(t.Context(), test.key, driver.Query{Limit: 2, AllowStale: true})
 		if w.Code != http.StatusOK || err != nil || len(state.Holders) != 1 || !strings.HasPrefix(state.Holders[0].Label, test.want) {
 			t.Errorf("%+v: got %d %s and %+v, %v, want one holder with that label", test, w.Code, w.Body, state, err)
 		}

@@ -75,10 +75,13 @@ func (h *Handler) store(w http.ResponseWriter, _ *http.Request, u user) {
 
 // holder returns the first holder of key, or nil if the key is free. It is meant for keys that are
 // held exclusively.
-func (h *Handler) holder(ctx context.Context, key string) (*driver.Holder, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
-	defer cancel()
-	s, err := h.client.Inspect(ctx, key)
+func (h *Handler) holder(ctx context.Context, key string, q driver.Query) (*driver.Holder, error) {
+	if err := driver.ValidateKey(key); err != nil {
+		return nil, err
+	}
+	s, err := request(ctx, h, lookTimeout, func(ctx context.Context) (driver.State, error) {
+		return h.backend.Inspect(ctx, key, q)
+	})
 	if err != nil || len(s.Holders) == 0 || !s.Holders[0].Held {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/memory"
 )
@@ -24,11 +23,11 @@ func (s pacedStore) Traits() driver.Traits {
 	return traits
 }
 
-func (s pacedStore) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
-	if q := ctxvalue.PauseAsked(ctx); q != nil && s.pause != nil {
-		q.Report(s.pause)
+func (s pacedStore) Inspect(ctx context.Context, key string, q driver.Query) (driver.State, error) {
+	if q.Pauses != 0 && s.pause != nil {
+		return driver.State{Pauses: []string{s.pause.Error()}}, nil
 	}
-	return s.Backend.Inspect(ctx, key, limit)
+	return s.Backend.Inspect(ctx, key, q)
 }
 
 func TestALongLeaseIsToldToRenewAtTheStoresPace(t *testing.T) {

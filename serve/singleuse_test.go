@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/handle"
 	"github.com/pawlock/pawl/memory"
 	"github.com/pawlock/pawl/serve"
@@ -18,7 +17,7 @@ type forgetful struct {
 }
 
 func (b *forgetful) Release(ctx context.Context, c driver.Claim) error {
-	b.soon = ctxvalue.SingleUsePromised(ctx) || handle.SingleUse(c.ID)
+	b.soon = c.SingleUse || handle.SingleUse(c.ID)
 	return b.Backend.Release(ctx, c)
 }
 

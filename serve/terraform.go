@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/handle"
 )
 
@@ -149,7 +148,7 @@ func (h *Handler) lock(ctx context.Context, u user, key string, info lockInfo) a
 // the request is treated as a force-unlock. A force-unlock without an ID applies to whoever holds
 // the lock.
 func (h *Handler) unlock(ctx context.Context, u user, key string, info lockInfo) answer {
-	holder, err := h.holder(ctxvalue.RequireCurrent(ctx), key)
+	holder, err := h.holder(ctx, key, driver.Query{Limit: 1})
 	switch {
 	case err != nil:
 		return h.storeFailed("unlock", key, err, "Try again")

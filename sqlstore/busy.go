@@ -70,9 +70,9 @@ func (b oneWriter) Revoke(ctx context.Context, key, id string, n driver.Notice) 
 
 // Inspect implements driver.Backend. If the SQLite file stays locked, Inspect gives up before the
 // deadline of ctx, so that its error reports the locked file instead of a timeout.
-func (b oneWriter) Inspect(ctx context.Context, key string, limit int) (s driver.State, err error) {
+func (b oneWriter) Inspect(ctx context.Context, key string, q driver.Query) (s driver.State, err error) {
 	_, err = untilUnlocked(ctx, timeLeft(ctx)/3*2, func(ctx context.Context) (err error) {
-		s, err = b.Backend.Inspect(ctx, key, limit)
+		s, err = b.Backend.Inspect(ctx, key, q)
 		return err
 	})
 	return s, err

@@ -28,7 +28,7 @@ func TestConformance(t *testing.T) {
 					server.Start()
 					for _, b := range backends { // wait until each client has reconnected
 						polltest.UntilNil(t, "a client is connected again", func() error {
-							_, err := b.Inspect(t.Context(), "none", 1)
+							_, err := b.Inspect(t.Context(), "none", driver.Query{Limit: 1})
 							return err
 						})
 					}

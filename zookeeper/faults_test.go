@@ -68,7 +68,7 @@ func (e ensemble) station(t *testing.T, ttl, session time.Duration, first *tests
 		t.Fatal(err)
 	}
 	polltest.UntilNil(t, "the client is connected", func() error {
-		_, err := b.Inspect(t.Context(), "none", 1)
+		_, err := b.Inspect(t.Context(), "none", driver.Query{Limit: 1})
 		return err
 	})
 	s.heal()

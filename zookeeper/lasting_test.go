@@ -143,7 +143,7 @@ func TestNoticesAndFloorsSurviveTheDeletionOfAKeysNode(t *testing.T) {
 		b.Release(t.Context(), b.take(b.mutex("forced", long))) // creates the key's node again
 		dropped("forced")
 	}
-	if st, err := b.Inspect(t.Context(), "forced", 1); err != nil || len(st.Notices) != 1 {
+	if st, err := b.Inspect(t.Context(), "forced", driver.Query{Limit: 1}); err != nil || len(st.Notices) != 1 {
 		t.Errorf("Inspect: got %+v, %v, want the notice", st, err)
 	}
 

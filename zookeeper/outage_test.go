@@ -111,7 +111,7 @@ func TestAClosedBackendTakesNothing(t *testing.T) {
 	}
 	gone(long)
 	polltest.UntilNil(t, "the session has ended", func() error {
-		if _, err := u.Inspect(t.Context(), "k", 1); err == nil {
+		if _, err := u.Inspect(t.Context(), "k", driver.Query{Limit: 1}); err == nil {
 			return errors.New("it is served")
 		}
 		return nil
@@ -132,7 +132,7 @@ func lasts(t *testing.T, servers ensemble) {
 	u := user{b, t, driver.NewIdentity("t")}
 	defer u.Close()
 	polltest.UntilNil(t, "the client is connected", func() error {
-		_, err := u.Inspect(t.Context(), "lasts", 1)
+		_, err := u.Inspect(t.Context(), "lasts", driver.Query{Limit: 1})
 		return err
 	})
 	c := u.take(u.mutex("lasts", u.Traits().MaxTTL))

@@ -138,7 +138,7 @@ func TestCuratorAndKazooShareOneQueueWithPawl(t *testing.T) {
 					t.Errorf("holder: got %+v, want a foreign one", held)
 				}
 			}
-			st, err := ours.Inspect(ctx, key, 10)
+			st, err := ours.Inspect(ctx, key, driver.Query{Limit: 10})
 			if err != nil || len(st.Holders) != 1 || !st.Holders[0].Foreign || !st.Holders[0].Held {
 				t.Errorf("Inspect: got %+v, %v, want a foreign holder", st, err)
 			}
@@ -170,7 +170,7 @@ func TestCuratorAndKazooShareOneQueueWithPawl(t *testing.T) {
 			// also respect the place of a claim that moves to another session.
 			theirs.send(t, "acquire %s 120000", path)
 			polltest.UntilNil(t, "they are in the queue", func() error {
-				if st, err := ours.Inspect(ctx, key, 1); err != nil || st.Waiting != 1 {
+				if st, err := ours.Inspect(ctx, key, driver.Query{Limit: 1}); err != nil || st.Waiting != 1 {
 					return fmt.Errorf("%d wait, %v", st.Waiting, err)
 				}
 				return nil
@@ -182,7 +182,7 @@ func TestCuratorAndKazooShareOneQueueWithPawl(t *testing.T) {
 				t.Errorf("Renew by another process: %v", err)
 			}
 			ours.refuse(behind)
-			if st, err := ours.Inspect(ctx, key, 1); err != nil || st.Waiting != 2 || st.Holders[0].ID != two.ID {
+			if st, err := ours.Inspect(ctx, key, driver.Query{Limit: 1}); err != nil || st.Waiting != 2 || st.Holders[0].ID != two.ID {
 				t.Errorf("Inspect: got %+v, %v, want our reader as the holder and two waiting", st, err)
 			}
 			if err := other.Release(ctx, two); err != nil {
@@ -202,7 +202,7 @@ func TestCuratorAndKazooShareOneQueueWithPawl(t *testing.T) {
 			if !theirs.acquire(t, path, time.Minute) {
 				t.Fatal("they can't have a key that we have released")
 			}
-			if st, err = ours.Inspect(ctx, key, 1); err != nil || len(st.Holders) != 1 {
+			if st, err = ours.Inspect(ctx, key, driver.Query{Limit: 1}); err != nil || len(st.Holders) != 1 {
 				t.Fatalf("Inspect: got %+v, %v", st, err)
 			}
 			if err := ours.Revoke(ctx, key, st.Holders[0].ID, driver.Notice{Force: true}); err != nil {

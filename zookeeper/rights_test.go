@@ -168,7 +168,7 @@ func TestOtherUsersCannotReadOrDeleteAUsersLocks(t *testing.T) {
 	wrong.Password = "guessed"
 	for name, u := range map[string]user{"another password": with(t, addr, wrong), "no user": with(t, addr, zookeeper.Options{Root: "/locks/alice"})} {
 		_, acquired := u.Acquire(t.Context(), u.mutex("k", long))
-		_, inspected := u.Inspect(t.Context(), "k", 1)
+		_, inspected := u.Inspect(t.Context(), "k", driver.Query{Limit: 1})
 		for what, err := range map[string]error{
 			"Acquire": acquired, "Inspect": inspected, "Release": u.Release(t.Context(), held),
 			"Revoke": u.Revoke(t.Context(), "k", held.ID, driver.Notice{Force: true}),
@@ -212,7 +212,7 @@ func TestTheGrantTellsTheEffectiveTTL(t *testing.T) {
 	before := time.Now() // taken first, because the backend connects in the background
 	u := with(t, addr, zookeeper.Options{SessionTimeout: 5 * zookeeper.SharedSession})
 	polltest.UntilNil(t, "the client is connected", func() error {
-		_, err := u.Inspect(t.Context(), "k", 1)
+		_, err := u.Inspect(t.Context(), "k", driver.Query{Limit: 1})
 		return err
 	})
 	c := u.mutex("k", 3*zookeeper.SharedSession)

@@ -48,14 +48,14 @@ func TestClaimsKeepTheirOrderAfterTheSequenceOverflows(t *testing.T) {
 	users := []user{with(t, server.Addr, long), with(t, server.Addr, long), with(t, server.Addr, long)}
 	for _, u := range users {
 		polltest.UntilNil(t, "the server is back", func() error {
-			_, err := u.Inspect(t.Context(), "k", 1)
+			_, err := u.Inspect(t.Context(), "k", driver.Query{Limit: 1})
 			return err
 		})
 	}
 	var line []driver.Claim
 	holds := func(first int) {
 		t.Helper()
-		st, err := users[2].Inspect(t.Context(), "k", 100)
+		st, err := users[2].Inspect(t.Context(), "k", driver.Query{Limit: 100})
 		if err != nil || len(st.Holders) != len(line)-first || st.Waiting != len(line)-first-1 {
 			t.Fatalf("Inspect: got %d claims, %d waiting, %v, want %d, all but one waiting", len(st.Holders), st.Waiting, err, len(line)-first)
 		}

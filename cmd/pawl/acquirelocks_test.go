@@ -38,7 +38,7 @@ func TestWhatAWaitInVainPrints(t *testing.T) {
 			if f := asFailure(err); f.code != test.code || !regexp.MustCompile("(?s)^"+test.want+"$").MatchString(said.String()+f.text) {
 				t.Errorf("got %d and %q, want %+v", f.code, said.String()+f.text, test)
 			}
-			if state, err := s.Inspect(t.Context(), "a", 1); err != nil || len(state.Holders) > 0 {
+			if state, err := s.Inspect(t.Context(), "a", driver.Query{Limit: 1, AllowStale: true}); err != nil || len(state.Holders) > 0 {
 				t.Errorf("got %+v, %v, want the other lock free", state, err)
 			}
 		})

@@ -15,6 +15,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -124,7 +125,7 @@ func whyUnreachable(target *storeurl.URL, err error) error {
 	defer backend.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), storeerror.FirstResponseTimeout)
 	defer cancel()
-	if _, why := backend.Inspect(ctx, "pawl-doctor", 1); why != nil && storeerror.Denied(why) {
+	if _, why := backend.Inspect(ctx, "pawl-doctor", driver.Query{Limit: 1, AllowStale: true}); why != nil && storeerror.Denied(why) {
 		return why
 	}
 	return err

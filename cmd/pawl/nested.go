@@ -10,7 +10,6 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
 	"github.com/pawlock/pawl/cmd/pawl/internal/view"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 )
 
 // An outerLock is an entry of PAWL_LOCKS: a lock that an enclosing pawl run holds.
@@ -71,7 +70,7 @@ const wholeLine = driver.MaxBlock
 // find returns the holder of key with the given claim ID, or nil if there is none. It fails instead of
 // using a response that may be stale, such as that of a replica.
 func find(ctx context.Context, s *store, key, id string) (*pawl.Holder, error) {
-	state, err := s.Inspect(ctxvalue.RequireCurrent(ctx), key, wholeLine)
+	state, err := s.Inspect(ctx, key, driver.Query{Limit: wholeLine})
 	if err != nil {
 		return nil, err
 	}

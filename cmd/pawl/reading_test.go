@@ -13,6 +13,7 @@ import (
 	natsclient "github.com/nats-io/nats.go"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -65,7 +66,7 @@ func TestReadingChangesNoFile(t *testing.T) {
 			t.Errorf("%s: got %.80q, want %.80q", url, after, before)
 		}
 		ask(t, url, "acquire", "k", "--ttl", "1h")
-		if state, err := watched.Inspect(t.Context(), "k", 1); err != nil || len(state.Holders) != 1 {
+		if state, err := watched.Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true}); err != nil || len(state.Holders) != 1 {
 			t.Errorf("%s: a reader that began before the first lock got %+v, %v, want its holder", url, state, err)
 		}
 		watched.Close()

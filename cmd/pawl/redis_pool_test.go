@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -31,7 +32,7 @@ func TestACommandKeepsFewConnectionsToACluster(t *testing.T) {
 		var requests sync.WaitGroup
 		for i := range 16 {
 			requests.Go(func() {
-				if _, err := s.Inspect(t.Context(), fmt.Sprint(i), 0); err != nil {
+				if _, err := s.Inspect(t.Context(), fmt.Sprint(i), driver.Query{AllowStale: true}); err != nil {
 					t.Error(err)
 				}
 			})

@@ -66,7 +66,7 @@ failure may miss them all. Ctrl-C stops the test early and prints the results so
 				return err
 			}
 			defer s.Close()
-			if _, err := p.inspect(context.Background(), s, verify.Prefix, 1); err != nil {
+			if _, err := p.inspect(s, verify.Prefix, driver.Query{Limit: 1, AllowStale: true}); err != nil {
 				return err
 			}
 			p.note("%s contend for locks on %s for %s", plain.Count(clients, "client", "clients"), s.name, plain.Duration(duration))

@@ -148,9 +148,9 @@ func (p plain) Revoke(_ context.Context, key, id string, n driver.Notice) error 
 	return err
 }
 
-func (p plain) Inspect(_ context.Context, key string, limit int) (st driver.State, _ error) {
+func (p plain) Inspect(_ context.Context, key string, q driver.Query) (st driver.State, _ error) {
 	p.do("inspect", driver.Claim{Key: key}, func(l *driver.Line, _ driver.Claim, now driver.Instant) (driver.Grant, error) {
-		st = l.Inspect(limit, now)
+		st = l.Inspect(q.Limit, now)
 		return driver.Grant{}, nil
 	})
 	if p.flaws.shallow {
@@ -183,7 +183,7 @@ func (p plain) List(ctx context.Context, prefix string) iter.Seq2[driver.Holder,
 				yield(driver.Holder{}, ctx.Err())
 				return
 			}
-			st, _ := p.Inspect(ctx, key, driver.Unlimited)
+			st, _ := p.Inspect(ctx, key, driver.Query{Limit: driver.Unlimited})
 			for _, h := range st.Holders {
 				if (h.Held || p.flaws.waiting) && !yield(h, nil) {
 					return

@@ -222,7 +222,7 @@ func (p *process) inspect(key string, limit int) driver.State {
 	p.stage.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	st, err := p.Inspect(ctx, key, limit)
+	st, err := p.Inspect(ctx, key, driver.Query{Limit: limit})
 	if err != nil {
 		p.stage.Fatalf("Inspect(%q): %v", key, err)
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/handle"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
@@ -22,7 +21,7 @@ const markerPrefix = "pawl-resumed/"
 // resumeShared resumes a handle as the CLI does, without a marker.
 func resumeShared(t *testing.T, c *pawl.Client, handle string) *pawl.Lease {
 	t.Helper()
-	lease, err := c.Resume(ctxvalue.ShareHandle(t.Context()), handle)
+	lease, err := c.ResumeShared(t.Context(), handle)
 	if err != nil {
 		t.Fatal(err)
 	}

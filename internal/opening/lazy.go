@@ -131,12 +131,12 @@ func (l *lazy) Revoke(ctx context.Context, key, id string, n driver.Notice) erro
 }
 
 // Inspect implements driver.Backend.
-func (l *lazy) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
+func (l *lazy) Inspect(ctx context.Context, key string, q driver.Query) (driver.State, error) {
 	b, err := l.get(ctx)
 	if err != nil {
 		return driver.State{}, err
 	}
-	return b.Inspect(ctx, key, limit)
+	return b.Inspect(ctx, key, q)
 }
 
 // List implements driver.Backend.

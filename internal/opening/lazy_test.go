@@ -37,7 +37,7 @@ func TestALazyBackendConnectsOnceMoreAfterATimeout(t *testing.T) {
 			err, test.failures = test.failures[0], test.failures[1:]
 			return nil, err
 		})
-		if _, err := b.Inspect(test.ctx, "k", 1); !errors.Is(err, test.want) {
+		if _, err := b.Inspect(test.ctx, "k", driver.Query{Limit: 1, AllowStale: true}); !errors.Is(err, test.want) {
 			t.Errorf("%s: got %v, want %v", name, err, test.want)
 		}
 	}
@@ -55,7 +55,7 @@ func TestARequestBehindASlowConnectIsRefusedAtItsDeadline(t *testing.T) {
 		patient := make(chan error)
 		for range 2 {
 			go func() {
-				_, err := b.Inspect(t.Context(), "k", 1)
+				_, err := b.Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true})
 				patient <- err
 			}()
 		}

@@ -35,7 +35,7 @@ func TestAChangedCertificateIsReadAtOnce(t *testing.T) {
 		use(foreign)
 		b := open(t, "kubernetes://default?kubeconfig="+k.KubeconfigOf(user))
 		for _, want := range []string{"rejected the credentials", `User "locker"`} {
-			if _, err := b.Inspect(t.Context(), "k", 1); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), want) {
+			if _, err := b.Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true}); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: got %v, want %q", user, err, want)
 			}
 			use(k.Certs)
@@ -52,7 +52,7 @@ func TestTheTokenOfAUserWithoutRightsIsReplaced(t *testing.T) {
 	b := open(t, "kubernetes://"+ns+"?kubeconfig="+config)
 	write(t, config, strings.Replace(read(t, config), old, testserver.KubernetesAdmin, 1))
 	polltest.UntilNil(t, "the new token counts", func() error {
-		_, err := b.Inspect(t.Context(), "k", 1)
+		_, err := b.Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true})
 		return err
 	})
 }

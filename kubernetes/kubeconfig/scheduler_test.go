@@ -48,7 +48,7 @@ func TestPawlAndClientGoTakeTurns(t *testing.T) {
 		}
 	}()
 	polltest.Until(t, "pawl waits", func() bool {
-		s, err := b.Inspect(ctx, "leader", 2)
+		s, err := b.Inspect(ctx, "leader", driver.Query{Limit: 2, AllowStale: true})
 		return err == nil && s.Waiting == 1
 	})
 	_, err = admin(t, k, ns).Acquire(ctx, mutex("leader"))

@@ -69,7 +69,7 @@ func (c *client) wait(t testing.TB, claim driver.Claim) <-chan answer {
 func (c *client) awaitLine(t testing.TB, key string, n int) {
 	t.Helper()
 	polltest.Until(t, fmt.Sprintf("%d claims wait for %s", n, key), func() bool {
-		s, err := c.Inspect(t.Context(), key, 0)
+		s, err := c.Inspect(t.Context(), key, driver.Query{AllowStale: true})
 		return err == nil && s.Waiting == n
 	})
 }

@@ -142,7 +142,7 @@ func TestAnAbortedScriptLeavesNoKeyWithoutATTL(t *testing.T) {
 			if lock, fence := fmt.Sprint(s.Do("GET", keyOf("lock"))), fmt.Sprint(s.Do("GET", keyOf("fence"))); lock != "<nil>" && fence == "<nil>" {
 				t.Errorf("%s without %s: there is a lock %q, and no fence", c.name, command, lock)
 			}
-			state, err := full.Inspect(t.Context(), "k", 9)
+			state, err := full.Inspect(t.Context(), "k", driver.Query{Limit: 9, AllowStale: true})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -62,7 +62,7 @@ func TestAFullServerStillRenewsAndReleases(t *testing.T) {
 		if _, err := c.Renew(t.Context(), claim); err != nil {
 			t.Errorf("Renew of %q on a full server: %v", claim.Key, err)
 		}
-		if _, err := c.Inspect(t.Context(), claim.Key, 1); err != nil {
+		if _, err := c.Inspect(t.Context(), claim.Key, driver.Query{Limit: 1, AllowStale: true}); err != nil {
 			t.Errorf("Inspect of %q on a full server: %v", claim.Key, err)
 		}
 		c.release(t, claim)

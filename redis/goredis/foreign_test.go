@@ -32,7 +32,7 @@ func TestAHandMadeLockExcludesPawl(t *testing.T) {
 			t.Errorf("Acquire of what a foreign client holds: got %#v, want a *HeldError that says so", err)
 		}
 	}
-	st, err := c.Inspect(t.Context(), "x", 10)
+	st, err := c.Inspect(t.Context(), "x", driver.Query{Limit: 10, AllowStale: true})
 	if err != nil || len(st.Holders) != 1 || !st.Holders[0].Foreign || !st.Holders[0].Held || st.Holders[0].ID != "me" {
 		t.Errorf("Inspect: got %+v, %v, want the foreign holder me", st, err)
 	}

@@ -58,7 +58,7 @@ func TestOnlyItsUserClosesASentinelClient(t *testing.T) {
 	})
 	b := adapter.New(rdb)
 	for _, closed := range []bool{false, true} {
-		if _, err := b.Inspect(t.Context(), "k", 1); !errors.Is(err, goredis.ErrClosed) || errors.Is(err, driver.ErrClosed) != closed {
+		if _, err := b.Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true}); !errors.Is(err, goredis.ErrClosed) || errors.Is(err, driver.ErrClosed) != closed {
 			t.Errorf("closed %v: got %v", closed, err)
 		}
 		rdb.Close()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
@@ -56,7 +57,7 @@ func TestWaitersThatGaveUpHoldUpNobody(t *testing.T) {
 		}
 	}
 	polltest.Until(t, "nobody is in the queue", func() bool { // times out long before their places would expire
-		st, err := holder.Inspect(t.Context(), "k", 10)
+		st, err := holder.Inspect(t.Context(), "k", driver.Query{Limit: 10, AllowStale: true})
 		return err == nil && st.Waiting == 0
 	})
 	holder.release(t, held)

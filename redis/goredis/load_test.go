@@ -100,10 +100,13 @@ func TestACallCostsTheSameWithTenAndTenThousandWaiting(t *testing.T) {
 			call("acquire, waiting on", acquire(&last))
 			call("release of the last in the queue", func() error { return c.Release(t.Context(), last) })
 			call("renew", func() error { _, err := c.Renew(t.Context(), held); return err })
-			call("inspect", func() error { _, err := c.Inspect(t.Context(), key, 1); return err })
+			call("inspect", func() error {
+				_, err := c.Inspect(t.Context(), key, driver.Query{Limit: 1, AllowStale: true})
+				return err
+			})
 		}
 		// The waiters joined concurrently, so only Inspect can tell their order.
-		state, err := c.Inspect(t.Context(), key, 9)
+		state, err := c.Inspect(t.Context(), key, driver.Query{Limit: 9, AllowStale: true})
 		if err != nil || len(state.Holders) < 9 {
 			t.Fatalf("Inspect: got %d holders, %v", len(state.Holders), err)
 		}

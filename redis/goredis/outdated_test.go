@@ -34,7 +34,7 @@ func TestAReleaseWithAnOutdatedTokenChangesNothing(t *testing.T) {
 		if _, err := c.Renew(t.Context(), held); err != nil {
 			t.Errorf("Renew: %v", err)
 		}
-		if state, err := c.Inspect(t.Context(), held.Key, 2); err != nil || state.Waiting != 1 {
+		if state, err := c.Inspect(t.Context(), held.Key, driver.Query{Limit: 2, AllowStale: true}); err != nil || state.Waiting != 1 {
 			t.Errorf("Inspect: got %+v, %v, want the waiter", state, err)
 		}
 	}

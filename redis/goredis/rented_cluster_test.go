@@ -63,7 +63,7 @@ func TestARentedCluster(t *testing.T) {
 	})
 	t.Run("a failover", func(t *testing.T) {
 		cluster.Promote(cluster.Nodes[1], "TAKEOVER")
-		if _, err := open(t, url(cluster.Addrs()...)).Inspect(t.Context(), "k", 1); driver.Final(err) {
+		if _, err := open(t, url(cluster.Addrs()...)).Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true}); driver.Final(err) {
 			t.Errorf("got %v, want no refusal for good", err)
 		}
 	})

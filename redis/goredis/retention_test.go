@@ -13,7 +13,6 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/redis"
 	adapter "github.com/pawlock/pawl/redis/goredis"
@@ -70,22 +69,23 @@ func TestRetentionOfAReleasedIDDependsOnItsKind(t *testing.T) {
 	c := retaining(t, node, "", redis.RetainShort)
 	const digest = "1234567890123456789"
 	for key, test := range map[string]struct {
-		tail string
-		ctx  context.Context
-		want time.Duration
+		tail      string
+		singleUse bool
+		want      time.Duration
 	}{
-		"library":    {"", t.Context(), 10 * time.Second},
-		"HTTP":       {digest, t.Context(), 5 * time.Minute},
-		"single use": {digest, ctxvalue.PromiseSingleUse(t.Context()), 10 * time.Second},
-		"quorum":     {"~1", t.Context(), 24 * time.Hour},
+		"library":    {"", false, 10 * time.Second},
+		"HTTP":       {digest, false, 5 * time.Minute},
+		"single use": {digest, true, 10 * time.Second},
+		"quorum":     {"~1", false, 24 * time.Hour},
 	} {
 		t.Run(key, func(t *testing.T) {
 			claim := c.mutex(key)
+			claim.SingleUse = test.singleUse
 			if test.tail == digest {
 				claim.ID = claim.ID[:strings.LastIndexByte(claim.ID, '.')+1]
 			}
 			claim.ID += test.tail
-			if err := c.Release(test.ctx, c.must(t, claim)); err != nil {
+			if err := c.Release(t.Context(), c.must(t, claim)); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := c.Acquire(t.Context(), claim); !errors.Is(err, driver.ErrLost) {
@@ -110,7 +110,7 @@ func TestShortRetentionShowsThePeriodAndThenDeletesItsKeys(t *testing.T) {
 			m.FastForward(time.Second)
 			c.release(t, claim)
 			m.FastForward(time.Minute)
-			s, err := c.Inspect(t.Context(), claim.Key, 1)
+			s, err := c.Inspect(t.Context(), claim.Key, driver.Query{Limit: 1, AllowStale: true})
 			if err != nil || len(s.Holders) != 1 || s.Holders[0].TTL != period || s.Last != claim.Grant.Token {
 				t.Errorf("%s: got %+v, %v, want the period as the TTL, and the last token", claim.Key, s, err)
 			}

@@ -75,7 +75,10 @@ func TestAServerThatIsDownAtFirstIsFoundLater(t *testing.T) {
 		t.Error("Acquire on a server that has gone: no error")
 	}
 	s.Start()
-	polltest.Until(t, "it is found again", func() bool { _, err := c.Inspect(t.Context(), "k", 1); return err == nil })
+	polltest.Until(t, "it is found again", func() bool {
+		_, err := c.Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true})
+		return err == nil
+	})
 	c.Close() // it was on the roll, so it has started the full pause
 	s.Do("FLUSHALL")
 	c = newClientOf(t, node, nil)

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	adapter "github.com/pawlock/pawl/redis/rueidis"
@@ -24,7 +25,7 @@ func TestTheKernelProbesTheConnectionToASentinel(t *testing.T) {
 	}
 	defer b.Close()
 	polltest.UntilNil(t, "a response", func() error {
-		_, err := b.Inspect(t.Context(), "k", 0)
+		_, err := b.Inspect(t.Context(), "k", driver.Query{AllowStale: true})
 		return err
 	})
 	want := keepAlive{idle: 1, interval: 1, count: 9}

@@ -75,7 +75,7 @@ func TestCredentialsAreReloadedAfterUnauthorizedOrAccessDenied(t *testing.T) {
 		b := open(t, "s3://locks?profile=p&endpoint="+server.URL)
 		write(t, home+"/config", profile+"new")
 		polltest.UntilNil(t, "new keys after "+code, func() error {
-			_, err := b.Inspect(t.Context(), "k", 1)
+			_, err := b.Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true})
 			return err
 		})
 	}

@@ -100,7 +100,7 @@ func (s *site) ask(t *testing.T, c driver.Claim) {
 // holder returns the label of the process that holds key.
 func (s *site) holder(t *testing.T, key string) string {
 	t.Helper()
-	state, err := s.backend.Inspect(t.Context(), key, 1)
+	state, err := s.backend.Inspect(t.Context(), key, driver.Query{Limit: 1, AllowStale: true})
 	if err != nil {
 		t.Fatal(err)
 	}

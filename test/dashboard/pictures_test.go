@@ -49,8 +49,8 @@ func (p posed) pose(h *driver.Holder) {
 	h.Age, h.Left, h.TTL = c.age, c.left, 30*time.Second
 }
 
-func (p posed) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
-	s, err := p.Backend.Inspect(ctx, key, limit)
+func (p posed) Inspect(ctx context.Context, key string, q driver.Query) (driver.State, error) {
+	s, err := p.Backend.Inspect(ctx, key, q)
 	for i := range s.Holders {
 		p.pose(&s.Holders[i])
 	}
@@ -99,7 +99,7 @@ func TestPictures(t *testing.T) {
 	}
 	const force, ask = "Force release", "Ask for release"
 	take := func(s *site) {
-		state, err := s.backend.Inspect(t.Context(), "deploy/shop", 1)
+		state, err := s.backend.Inspect(t.Context(), "deploy/shop", driver.Query{Limit: 1, AllowStale: true})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -138,7 +138,7 @@ func TestAPromotionBesideThePrimaryIsRefused(t *testing.T) {
 	toStandby.Heal()
 
 	toPrimary.Refuse()
-	_, err := openURL(t, url(toPrimary.Addr, standby.Addr)+"&target_session_attrs=any").Inspect(t.Context(), "stays", 1)
+	_, err := openURL(t, url(toPrimary.Addr, standby.Addr)+"&target_session_attrs=any").Inspect(t.Context(), "stays", driver.Query{Limit: 1, AllowStale: true})
 	want(t, "a look at the standby alone", err, nil)
 	toPrimary.Heal()
 

@@ -90,7 +90,7 @@ func decidesNothing(t *testing.T, d *database, replica string, gone driver.Claim
 				t.Errorf("%s: got %v, want ErrRefused", c.what, err)
 			}
 		}
-		if s, err := b.Inspect(ctx, gone.Key, 1); err != nil || len(s.Holders) != 1 {
+		if s, err := b.Inspect(ctx, gone.Key, driver.Query{Limit: 1, AllowStale: true}); err != nil || len(s.Holders) != 1 {
 			t.Errorf("inspect: got %s, want the holder that the replica has", fmt.Sprint(s, err))
 		}
 	}
@@ -143,7 +143,7 @@ func TestAServerWithInnoDBReadOnlyDecidesNothing(t *testing.T) {
 			t.Errorf("%s: got %v, want ErrRefused", what, err)
 		}
 	}
-	if s, err := b.Inspect(ctx, held.Key, 1); err != nil || len(s.Holders) != 1 {
+	if s, err := b.Inspect(ctx, held.Key, driver.Query{Limit: 1, AllowStale: true}); err != nil || len(s.Holders) != 1 {
 		t.Errorf("inspect: got %s, want the holder", fmt.Sprint(s, err))
 	}
 }

@@ -47,7 +47,7 @@ func moveThereAndBack(t *testing.T, program, url string) {
 			t.Fatalf("the move ended while the old lock was held: %v\n%s", err, out)
 		case <-time.After(20 * time.Millisecond):
 		}
-		state, err = old.Inspect(ctx, "deploy", 2)
+		state, err = old.Inspect(ctx, "deploy", driver.Query{Limit: 2, AllowStale: true})
 		must(err)
 	}
 	holder.Floor = uint64(time.Now().Add(time.Hour).UnixMicro())

@@ -125,8 +125,8 @@ func (f *Faulty) Revoke(ctx context.Context, key, id string, n driver.Notice) er
 }
 
 // Inspect implements driver.Backend.
-func (f *Faulty) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
-	return call(ctx, f, Inspect, func() (driver.State, error) { return f.Backend.Inspect(ctx, key, limit) })
+func (f *Faulty) Inspect(ctx context.Context, key string, q driver.Query) (driver.State, error) {
+	return call(ctx, f, Inspect, func() (driver.State, error) { return f.Backend.Inspect(ctx, key, q) })
 }
 
 // List implements driver.Backend.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/testkit/periodtest"
 )
 
@@ -126,7 +125,7 @@ func oldHandle(p *play) {
 	handle, beside := p.detach(h), p.acquire(p.rival, reader)
 	p.step("resume", func() {
 		err := p.insist("the handle of the writer is resumed", func(ctx context.Context) error {
-			_, err := p.subject.Resume(ctxvalue.ShareHandle(ctx), old)
+			_, err := p.subject.ResumeShared(ctx, old)
 			return err
 		})
 		if !errors.Is(err, pawl.ErrLost) {
@@ -169,7 +168,7 @@ func (p *play) detach(h *hold) (handle string) {
 // fault hits the claim that travels.
 func (p *play) resume(h *hold, handle string) {
 	p.keep(h, "resumes", func(ctx context.Context) (err error) {
-		h.lease, err = p.subject.Resume(ctxvalue.ShareHandle(ctx), handle)
+		h.lease, err = p.subject.ResumeShared(ctx, handle)
 		return err
 	})
 }

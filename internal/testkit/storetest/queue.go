@@ -28,7 +28,7 @@ func LongQueue(t *testing.T, a, b driver.Backend) {
 		ask(a, c, driver.ErrHeld)
 	}
 	ask(b, claims[waiters], driver.ErrHeld)
-	if s, err := b.Inspect(t.Context(), "queue", driver.Unlimited); err != nil || s.Waiting != waiters || len(s.Holders) >= waiters {
+	if s, err := b.Inspect(t.Context(), "queue", driver.Query{Limit: driver.Unlimited, AllowStale: true}); err != nil || s.Waiting != waiters || len(s.Holders) >= waiters {
 		t.Errorf("got %d waiters, %d listed, %v, want %d and fewer listed", s.Waiting, len(s.Holders), err, waiters)
 	}
 	for i, c := range claims[:waiters] {

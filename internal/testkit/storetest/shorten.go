@@ -16,7 +16,7 @@ import (
 // pause can't expire the claim too early, and the test need not wait for the long TTL.
 func Shorten(t testing.TB, b driver.Backend, key, label string, ttl time.Duration) {
 	t.Helper()
-	state, err := b.Inspect(patient(t), key, driver.Unlimited)
+	state, err := b.Inspect(patient(t), key, driver.Query{Limit: driver.Unlimited, AllowStale: true})
 	if err != nil {
 		t.Fatal(err)
 	}

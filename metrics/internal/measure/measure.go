@@ -221,9 +221,9 @@ func (b *backend) Revoke(ctx context.Context, key, id string, n driver.Notice) e
 	return err
 }
 
-func (b *backend) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
+func (b *backend) Inspect(ctx context.Context, key string, q driver.Query) (driver.State, error) {
 	began := time.Now()
-	state, err := b.Backend.Inspect(ctx, key, limit)
+	state, err := b.Backend.Inspect(ctx, key, q)
 	b.answered("inspect", began, err)
 	return state, err
 }

@@ -66,7 +66,10 @@ func Deadlines(t *testing.T, connect Connect) {
 			"Acquire": func(ctx context.Context) error { _, err := b.Acquire(ctx, mutex("k")); return err },
 			"Renew":   func(ctx context.Context) error { _, err := b.Renew(ctx, held); return err },
 			"Release": func(ctx context.Context) error { return b.Release(ctx, held) },
-			"Inspect": func(ctx context.Context) error { _, err := b.Inspect(ctx, "k", 1); return err },
+			"Inspect": func(ctx context.Context) error {
+				_, err := b.Inspect(ctx, "k", driver.Query{Limit: 1, AllowStale: true})
+				return err
+			},
 		} {
 			var all sync.WaitGroup
 			for range crowd {
@@ -85,7 +88,10 @@ func Deadlines(t *testing.T, connect Connect) {
 		}
 	}
 	p.Heal()
-	polltest.UntilNil(t, "the client works again", func() error { _, err := b.Inspect(patient(t), "k", 1); return err })
+	polltest.UntilNil(t, "the client works again", func() error {
+		_, err := b.Inspect(patient(t), "k", driver.Query{Limit: 1, AllowStale: true})
+		return err
+	})
 }
 
 // SentOnce checks that a request whose response was lost is not sent again. The client must have one
@@ -111,7 +117,7 @@ func SentOnce(t *testing.T, connect Connect) {
 		t.Errorf("the server got the request %d times, want once", got)
 	}
 	polltest.Until(t, "the client works again, and finds the grant", func() bool {
-		st, err := b.Inspect(patient(t), "k", 1)
+		st, err := b.Inspect(patient(t), "k", driver.Query{Limit: 1, AllowStale: true})
 		return err == nil && len(st.Holders) == 1
 	})
 }

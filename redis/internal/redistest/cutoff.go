@@ -82,7 +82,7 @@ func wantLockOn(t *testing.T, master *testserver.Redis, b driver.Backend, c driv
 func connectThroughFirst(t *testing.T, s *testserver.Sentinel, b driver.Backend) {
 	t.Helper()
 	s.ThroughFirst(func() {
-		polltest.UntilNil(t, "a connection", func() error { _, err := b.Inspect(patient(t), "k", 0); return err })
+		polltest.UntilNil(t, "a connection", func() error { _, err := b.Inspect(patient(t), "k", driver.Query{AllowStale: true}); return err })
 	})
 }
 

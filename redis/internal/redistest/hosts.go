@@ -28,7 +28,7 @@ func TwoStores(t *testing.T, o storeurl.Opener, url, words string) {
 	const headStart = 250 * time.Millisecond // after that, a client goes on without a silent host
 	polltest.RetryIfSlow(t, "Inspect", headStart, func() error {
 		b = open(t, o, url) // a new client for each try, because a client does not survey an unresponsive host again
-		if _, err := b.Inspect(patient(t), "k", 1); !errors.Is(err, driver.ErrUnsupported) {
+		if _, err := b.Inspect(patient(t), "k", driver.Query{Limit: 1, AllowStale: true}); !errors.Is(err, driver.ErrUnsupported) {
 			return fmt.Errorf("got %v, want ErrUnsupported", err)
 		}
 		return nil
@@ -60,7 +60,7 @@ func RentedSentinels(t *testing.T, o storeurl.Opener) {
 		polltest.Until(t, "the sentinel has reached the new master", func() bool {
 			return !strings.Contains(fmt.Sprintf("%q", sentinel.Do("SENTINEL", "MASTER", one.Name)), `"runid" ""`)
 		})
-		if _, err := open(t, o, both).Inspect(patient(t), "k", 1); driver.Final(err) {
+		if _, err := open(t, o, both).Inspect(patient(t), "k", driver.Query{Limit: 1, AllowStale: true}); driver.Final(err) {
 			t.Errorf("got %v, want no refusal for good", err)
 		}
 	})

@@ -111,7 +111,7 @@ func twemproxy(t *testing.T, o storeurl.Opener) {
 	})
 	b := open(t, o, "redis://"+addr+"?dial_timeout=1m")
 	_, errAcquire := b.Acquire(patient(t), mutex("k"))
-	_, errInspect := b.Inspect(patient(t), "k", 1)
+	_, errInspect := b.Inspect(patient(t), "k", driver.Query{Limit: 1, AllowStale: true})
 	var errList error
 	for _, err := range b.List(patient(t), "") {
 		errList = err

@@ -92,7 +92,7 @@ func (x *wire) Release(ctx context.Context, c driver.Claim) error {
 }
 
 // Inspect implements driver.Backend.
-func (x *wire) Inspect(ctx context.Context, key string, _ int) (driver.State, error) {
+func (x *wire) Inspect(ctx context.Context, key string, _ driver.Query) (driver.State, error) {
 	a := x.exchange(ctx, "inspect", key, func(s store, now time.Time) answer {
 		return answer{state: driver.State{Holders: s.holders(now)}}
 	})

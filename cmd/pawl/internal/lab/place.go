@@ -69,7 +69,7 @@ func (s *stage) open(url string) driver.Backend {
 
 // stand implements lane.
 func (f *inspectedStore) stand() ActorState {
-	state, err := f.asked.Inspect(f.s.ctx, lockName, 1)
+	state, err := f.asked.Inspect(f.s.ctx, lockName, driver.Query{Limit: 1, AllowStale: true})
 	f.s.must("ask "+f.name+" who has the lock", err)
 	stand := ActorState{Name: f.name, Role: Store}
 	for _, h := range state.Holders {

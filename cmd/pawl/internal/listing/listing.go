@@ -45,7 +45,7 @@ func look(f func(context.Context) error) error {
 // timeout precedes it.
 func (s Survey) each(prefix string, f func(pawl.Holder, error) bool) error {
 	err := look(func(ctx context.Context) error {
-		_, err := s.Backend.Inspect(ctx, cmp.Or(prefix, "pawl"), 0)
+		_, err := s.Backend.Inspect(ctx, cmp.Or(prefix, "pawl"), driver.Query{AllowStale: true})
 		if storeerror.Unanswered(err) || ctx.Err() != nil {
 			return err
 		}
@@ -85,7 +85,7 @@ func (s Survey) countWaiters(holders []pawl.Holder) (map[string]int, error) {
 // to a distant store add up to more than one timeout.
 func (s Survey) waitersOf(key string) (waiting int, err error) {
 	err = look(func(ctx context.Context) error {
-		state, err := s.Backend.Inspect(ctx, key, 1)
+		state, err := s.Backend.Inspect(ctx, key, driver.Query{Limit: 1, AllowStale: true})
 		waiting = state.Waiting
 		return err
 	})

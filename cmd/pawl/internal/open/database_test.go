@@ -72,7 +72,7 @@ func TestSQLiteFiles(t *testing.T) {
 				return
 			}
 			defer b.Close()
-			if _, err := b.Inspect(t.Context(), "k", 1); err != nil {
+			if _, err := b.Inspect(t.Context(), "k", driver.Query{Limit: 1, AllowStale: true}); err != nil {
 				t.Error(err)
 			}
 		})

@@ -51,12 +51,12 @@ func (*awaited) Acquire(context.Context, driver.Claim) (driver.Grant, error) {
 func (*awaited) Traits() driver.Traits { return driver.Traits{} }
 
 // Inspect implements driver.Backend.
-func (a *awaited) Inspect(ctx context.Context, key string, limit int) (driver.State, error) {
+func (a *awaited) Inspect(ctx context.Context, key string, q driver.Query) (driver.State, error) {
 	b, err := a.now()
 	if err != nil {
 		return driver.State{}, err
 	}
-	return b.Inspect(ctx, key, limit)
+	return b.Inspect(ctx, key, q)
 }
 
 // List implements driver.Backend.

@@ -19,7 +19,7 @@ import (
 type careless struct{ driver.Backend }
 
 func (b careless) Release(ctx context.Context, c driver.Claim) error {
-	state, err := b.Inspect(ctx, c.Key, 100)
+	state, err := b.Inspect(ctx, c.Key, driver.Query{Limit: 100, AllowStale: true})
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
-	"github.com/pawlock/pawl/internal/ctxvalue"
 	"github.com/pawlock/pawl/internal/handle"
 )
 
@@ -21,7 +20,7 @@ func TestStateSaysOnlyWhatIsKnown(t *testing.T) {
 	} {
 		var h pawl.Holder
 		h.Held, h.Label, h.TTL, h.Age, h.Left = true, test.label, time.Hour, 59*time.Minute, time.Minute
-		got := string(State("k", pawl.State{Holders: []pawl.Holder{h}}, "", ctxvalue.ServerCount{}))
+		got := string(State("k", pawl.State{Holders: []pawl.Holder{h}}))
 		if !strings.Contains(got, test.want) || strings.Contains(got, test.not) {
 			t.Errorf("%q: got %q, want %q and no %q", test.label, got, test.want, test.not)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/etcd"
 )
 
@@ -28,7 +29,7 @@ func (e *exam) etcd(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 10*doctor.Patience)
 		defer cancel()
 		// Send the request through pawl's backend, because its errors explain why a connection failed.
-		_, err := etcd.New(client, &etcd.Options{Prefix: e.URL.Path}).Inspect(ctx, "pawl-doctor", 1)
+		_, err := etcd.New(client, &etcd.Options{Prefix: e.URL.Path}).Inspect(ctx, "pawl-doctor", driver.Query{Limit: 1, AllowStale: true})
 		return err
 	}
 	if err := ask(ctx); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {

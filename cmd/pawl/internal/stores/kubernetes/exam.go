@@ -44,7 +44,7 @@ func examine(ctx context.Context, of *doctor.Exam) error {
 	look := func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()
-		_, err := backend.Inspect(ctx, "pawl-doctor", 1)
+		_, err := backend.Inspect(ctx, "pawl-doctor", driver.Query{Limit: 1, AllowStale: true})
 		return err
 	}
 	e := &exam{Exam: of, cluster: cluster, http: storehttp.New(cluster.Client)}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/nats"
 )
@@ -41,7 +42,7 @@ func (e *exam) nats(ctx context.Context) error {
 	}
 	bounded, cancel := context.WithTimeout(ctx, 5*doctor.Patience)
 	defer cancel()
-	if _, err := nats.New(conn, nil).Inspect(bounded, "pawl-doctor", 1); err != nil { // the backend's error names the setting or permission to fix
+	if _, err := nats.New(conn, nil).Inspect(bounded, "pawl-doctor", driver.Query{Limit: 1, AllowStale: true}); err != nil { // the backend's error names the setting or permission to fix
 		return err
 	}
 	bucket, err := look(ctx)

@@ -8,6 +8,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/storeurl"
 )
@@ -39,7 +40,7 @@ func (e *exam) twoStores(ctx context.Context, servers []*server) bool {
 	defer b.Close()
 	ctx, cancel := context.WithTimeout(ctx, 2*doctor.Patience)
 	defer cancel()
-	_, err = b.Inspect(ctx, "doctor", 0)
+	_, err = b.Inspect(ctx, "doctor", driver.Query{AllowStale: true})
 	two, found := errors.AsType[*opening.TwoStoresError](err)
 	if found {
 		e.TwoStores(redisNodes, two.Do, "%s", two.What)
