@@ -33,7 +33,7 @@ func TestTheServerRemovesTheRecordsOfManyKeys(t *testing.T) {
 	r, err := store.Load(t.Context(), "held")
 	check(err)
 	for i := range 3000 {
-		_, err := store.Swap(t.Context(), fmt.Sprint("order/", i), "", record.Write{State: []byte("{}"), Until: r.Now.Add(2 * time.Second)})
+		_, _, err := store.Swap(t.Context(), fmt.Sprint("order/", i), "", record.Write{State: []byte("{}"), Until: r.Now.Add(2 * time.Second)})
 		check(err)
 	}
 	polltest.Until(t, "only the held key is left", func() bool {

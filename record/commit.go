@@ -86,12 +86,8 @@ func (b *backend) swap(ctx context.Context, k *keyState, d decision, now storeTi
 		w.Before = now.earliest.Add(time.Until(deadline))
 	}
 	k.forget()
-	sent, version, found := k.call(), "", Record{}
-	if s, ok := b.store.(SwapLoader); ok {
-		version, found, err = s.SwapOrLoad(ctx, k.key, k.version, w)
-	} else {
-		version, err = b.store.Swap(ctx, k.key, k.version, w)
-	}
+	sent := k.call()
+	version, found, err := b.store.Swap(ctx, k.key, k.version, w)
 	switch {
 	case err != nil:
 		return false, b.checkRefusal(ctx, k, l, err)

@@ -28,7 +28,7 @@ func (s slow) Load(ctx context.Context, key string) (record.Record, error) {
 	return r, err
 }
 
-func (s slow) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
+func (s slow) Swap(ctx context.Context, key, old string, w record.Write) (string, record.Record, error) {
 	time.Sleep(time.Millisecond)
 	return s.counter.Swap(ctx, key, old, w)
 }
@@ -94,9 +94,9 @@ type committing struct {
 	until time.Time
 }
 
-func (c committing) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
+func (c committing) Swap(ctx context.Context, key, old string, w record.Write) (string, record.Record, error) {
 	if time.Now().Before(c.until) {
-		return "", nil
+		return "", record.Record{}, nil
 	}
 	return c.server.Swap(ctx, key, old, w)
 }
@@ -139,7 +139,7 @@ type outrun struct {
 	always bool
 }
 
-func (o *outrun) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
+func (o *outrun) Swap(ctx context.Context, key, old string, w record.Write) (string, record.Record, error) {
 	if o.always {
 		old = "replaced"
 	}

@@ -67,7 +67,7 @@ type lastWrite struct {
 	record.Write
 }
 
-func (l *lastWrite) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
+func (l *lastWrite) Swap(ctx context.Context, key, old string, w record.Write) (string, record.Record, error) {
 	l.Write = w
 	return l.server.Swap(ctx, key, old, w)
 }

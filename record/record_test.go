@@ -27,10 +27,10 @@ func (c *counter) Load(ctx context.Context, key string) (record.Record, error) {
 	return c.server.Load(ctx, key)
 }
 
-func (c *counter) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
+func (c *counter) Swap(ctx context.Context, key, old string, w record.Write) (string, record.Record, error) {
 	c.swaps++
 	if c.busy && w.Grants {
-		return "", nil
+		return "", record.Record{}, nil
 	}
 	return c.server.Swap(ctx, key, old, w)
 }

@@ -21,7 +21,7 @@ func TestReadersRecoverAfterOneWrite(t *testing.T) {
 		s := newServer()
 		var clients [4]*pawl.Client
 		for i := range clients {
-			clients[i], _ = pawl.New(record.New(swapLoader{distant{s, 20 * ms, new(atomic.Int64)}, waker{s}}, traits), nil)
+			clients[i], _ = pawl.New(record.New(wakingStore{distant{s, 20 * ms, new(atomic.Int64)}, waker{s}}, traits), nil)
 			defer clients[i].Close()
 		}
 		var all sync.WaitGroup

@@ -39,9 +39,9 @@ func (p *pool) Load(ctx context.Context, key string) (record.Record, error) {
 	return r, p.carry(ctx)
 }
 
-func (p *pool) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
+func (p *pool) Swap(ctx context.Context, key, old string, w record.Write) (string, record.Record, error) {
 	if err := p.carry(ctx); err != nil {
-		return "", err
+		return "", record.Record{}, err
 	}
 	return p.server.Swap(ctx, key, old, w)
 }

@@ -43,11 +43,11 @@ func (s *server) Load(_ context.Context, key string) (record.Record, error) {
 	return r, nil
 }
 
-func (s *server) Swap(_ context.Context, key, old string, w record.Write) (string, error) {
+func (s *server) Swap(_ context.Context, key, old string, w record.Write) (string, record.Record, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.records[key].Version != old || !w.Before.IsZero() && s.now().After(w.Before) {
-		return "", nil
+		return "", record.Record{}, nil
 	}
 	s.writes++
 	version := strconv.Itoa(s.writes)
@@ -56,7 +56,7 @@ func (s *server) Swap(_ context.Context, key, old string, w record.Write) (strin
 	case s.waiting[w.Wakes] <- struct{}{}:
 	default:
 	}
-	return version, nil
+	return version, record.Record{}, nil
 }
 
 func (s *server) List(ctx context.Context, prefix string) iter.Seq2[record.Record, error] {
@@ -116,8 +116,13 @@ func (w *wire) Load(ctx context.Context, key string) (record.Record, error) {
 	return backendtest.Send(ctx, &w.delay, func() (record.Record, error) { return w.Store.Load(ctx, key) })
 }
 
-func (w *wire) Swap(ctx context.Context, key, old string, write record.Write) (string, error) {
-	return backendtest.Send(ctx, &w.delay, func() (string, error) { return w.Store.Swap(ctx, key, old, write) })
+func (w *wire) Swap(ctx context.Context, key, old string, write record.Write) (string, record.Record, error) {
+	version, err := backendtest.Send(ctx, &w.delay, func() (string, error) { return versionOf(w.Store.Swap(ctx, key, old, write)) })
+	return version, record.Record{}, err
+}
+
+func versionOf(version string, _ record.Record, err error) (string, error) {
+	return version, err
 }
 
 var traits = driver.Traits{

@@ -121,9 +121,9 @@ func (s *records) write(ctx context.Context, key, old string, w record.Write) (r
 	})
 }
 
-func (s *records) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
+func (s *records) Swap(ctx context.Context, key, old string, w record.Write) (string, record.Record, error) {
 	r, err := s.write(ctx, key, old, w)
-	return r.Version, err
+	return r.Version, record.Record{}, err
 }
 
 func (s *records) List(ctx context.Context, _ string) iter.Seq2[record.Record, error] {

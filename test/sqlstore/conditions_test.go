@@ -37,7 +37,7 @@ func conditions(t *testing.T, d *database, key string) {
 		swap := func(what, old string, before time.Time, writes bool) string {
 			t.Helper()
 			state := fmt.Sprintf(`{"key":%q,"case":%q}`, key, what)
-			version, found, err := store.(record.SwapLoader).SwapOrLoad(ctx, key, old, record.Write{State: []byte(state), Before: before, Until: soon, Grants: grants})
+			version, found, err := store.Swap(ctx, key, old, record.Write{State: []byte(state), Before: before, Until: soon, Grants: grants})
 			if r, _ := store.Load(ctx, key); !found.Now.IsZero() && (found.Version != r.Version || !bytes.Equal(found.State, r.State)) {
 				t.Fatalf("%s, %s: the swap has found %+v, and a load %+v", key, what, found, r)
 			}
@@ -64,7 +64,7 @@ func conditions(t *testing.T, d *database, key string) {
 	r, err := store.Load(ctx, key)
 	want(t, "load", err, nil)
 	want(t, "a transaction", sqlstore.Transact(ctx, db, d.dialect, unaware{held}, nil, func(*sql.Tx) error {
-		version, err := store.Swap(ctx, key, r.Version, record.Write{State: []byte(key), Until: soon, Grants: true})
+		version, _, err := store.Swap(ctx, key, r.Version, record.Write{State: []byte(key), Until: soon, Grants: true})
 		if version != "" {
 			t.Errorf("%s: a grant is written beside a transaction", key)
 		}

@@ -87,7 +87,7 @@ func postgresWithFsync(t *testing.T) *database {
 // A pausing store simulates a client that is sometimes paused between reading a record and writing it.
 type pausing struct{ record.Store }
 
-func (p pausing) Swap(ctx context.Context, key, old string, w record.Write) (string, error) {
+func (p pausing) Swap(ctx context.Context, key, old string, w record.Write) (string, record.Record, error) {
 	if rand.IntN(50) == 0 {
 		time.Sleep(rand.N(2 * faultsTTL))
 		ctx = context.WithoutCancel(ctx) // as if the deadline was checked just before the pause

@@ -132,7 +132,7 @@ func TestAServerWithInnoDBReadOnlyDecidesNothing(t *testing.T) {
 	later.Grant = held.Grant
 	store, _ := sqlstore.Records(db, d.dialect)
 	_, renewed := b.Renew(ctx, later)
-	_, swapped := store.Swap(ctx, held.Key, "1", record.Write{State: []byte("{}")})
+	_, _, swapped := store.Swap(ctx, held.Key, "1", record.Write{State: []byte("{}")})
 	for what, err := range map[string]error{
 		"a key that it has as held": try(t, b, mutex(held.Key, time.Hour)),
 		"a claim that it lacks":     renewed,

@@ -113,7 +113,7 @@ func TestAFullRowOfMySQLIsRefused(t *testing.T) {
 	d := mySQL(t)
 	store, _ := sqlstore.Records(openMySQL(t, d.server, d.name, "sql_mode=''"), d.dialect)
 	for _, w := range []record.Write{{State: make([]byte, 8<<20), Grants: true}, {State: make([]byte, 16<<20)}} {
-		_, err := store.Swap(t.Context(), "k", "", w)
+		_, _, err := store.Swap(t.Context(), "k", "", w)
 		want(t, "a swap", err, driver.ErrRefused)
 	}
 }

@@ -30,7 +30,7 @@ func TestAPoolThatFindsTwoLockTablesIsRefused(t *testing.T) {
 
 			run(t, db, toTenant)
 			want(t, "migrate", sqlstore.Migrate(t.Context(), db, d.dialect), nil)
-			version, err := records.Swap(t.Context(), "new", "", record.Write{State: []byte("{}"), Until: time.Now().Add(time.Hour), Grants: true})
+			version, _, err := records.Swap(t.Context(), "new", "", record.Write{State: []byte("{}"), Until: time.Now().Add(time.Hour), Grants: true})
 			if version != "" {
 				t.Errorf("a write after a read of another table: got the version %q and %v, want no row", version, err)
 			}
