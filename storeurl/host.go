@@ -28,8 +28,8 @@ func (h Host) String() string {
 // parseHosts parses a comma-separated list of hosts.
 func (u *URL) parseHosts(s string) error {
 	list := strings.Split(s, ",")
-	if strings.Contains(s, ";") && u.Kind().Several && u.parseHosts(strings.ReplaceAll(s, ";", ",")) == nil {
-		return errors.New("it has a semicolon between its hosts: write a comma")
+	if strings.Contains(s, ";") {
+		return errors.New("it has a semicolon in its hosts: write a comma between hosts, and ? before the parameters")
 	}
 	if len(list) > 1 && !u.Kind().Several {
 		var others []string

@@ -29,7 +29,7 @@ func (o TLS) Config() (*tls.Config, error) {
 		}
 		c.RootCAs = x509.NewCertPool()
 		if !c.RootCAs.AppendCertsFromPEM([]byte(pem)) {
-			return nil, fmt.Errorf("%s contains no PEM certificate", o.CA)
+			return nil, fmt.Errorf("%s contains no PEM certificate in UTF-8", o.CA)
 		}
 	}
 	if o.Cert != "" {

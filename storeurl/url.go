@@ -128,20 +128,16 @@ func (u URL) String() string {
 		_, j := u.opener.parameter(b[0])
 		return i - j
 	})
-	path := u.escapedPath()
-	if rest, ok := strings.CutPrefix(path, "/"); ok {
-		path = "/" + u.escapeLateHosts(rest, "")
-	}
 	for _, q := range query {
 		value := percent.Encode(q[1], "%?&#@=")
-		if u.isName(q[0]) {
-			value = u.escapeLateHosts(value, strings.TrimPrefix(path, "/"))
+		if len(u.Hosts) > 0 && u.isName(q[0]) {
+			value = percent.Encode(value, ",;")
 		}
 		if p, _ := u.opener.parameter(q[0]); !p.Secret && q[1] != "" {
 			list = append(list, percent.Encode(q[0], "%?&#@=")+"="+value)
 		}
 	}
-	s := u.Scheme + "://" + strings.Join(hosts, ",") + path
+	s := u.Scheme + "://" + strings.Join(hosts, ",") + u.escapedPath()
 	if len(list) > 0 {
 		s += "?" + strings.Join(list, "&")
 	}

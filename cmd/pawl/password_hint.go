@@ -4,25 +4,18 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
-	"unicode/utf8"
 
-	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// diagnosePassword returns what to tell the user if server denies access, or "" if its password
-// looks fine. The hint never quotes the password or the user name.
+// diagnosePassword returns what to tell the user if server denies access, or "" if it has a
+// password. The hint never quotes the password or the user name.
 func (p *program) diagnosePassword(server *storeurl.URL) string {
-	if server.Password != "" {
-		if why := likelyPasswordMistake(server.Password); why != "" {
-			return "the password " + why + ": if that is a mistake, correct it where it is stored"
-		}
-		return ""
-	}
 	switch {
+	case server.Password != "":
 	case p.passwordFile == "" && p.passwordCommand != "":
 		return "the password command printed nothing, or an empty first line: make it print the password on standard output"
 	case p.passwordFile != "", server.Refresh != nil: // the latter is a systemd credential
@@ -65,19 +58,4 @@ func withPackageHint(denial, hint string) string {
 // as a user name, but redis-cli reads it as the password.
 func userMayBePassword(server *storeurl.URL) bool {
 	return server.User != "" && server.Password == "" && open.StoreOf(server).Schemes[0].Name == "redis"
-}
-
-// likelyPasswordMistake describes how an editor or an env file may have corrupted a password, or
-// returns "". pawl does not correct the password, because it may be right as it is.
-func likelyPasswordMistake(password string) string {
-	switch last := len(password) - 1; {
-	case strings.Contains(password, "\x00"):
-		return "has NUL bytes, and looks like UTF-16 instead of UTF-8"
-	case !utf8.ValidString(password):
-		return "is not UTF-8, and may be Windows-1252"
-	case last > 0 && password[0] == password[last] && strings.ContainsAny(password[:1], `"'`):
-		return "is enclosed in quotes"
-	}
-	_, why := input.Lookalike(password)
-	return why
 }

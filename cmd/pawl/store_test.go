@@ -3,11 +3,13 @@ package main
 import (
 	"context"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"github.com/go-sql-driver/mysql"
 	redisclient "github.com/redis/go-redis/v9"
@@ -164,6 +166,15 @@ func TestAPasswordEndsWithItsLine(t *testing.T) {
 	}
 	if _, err := firstLine(strings.NewReader(strings.Repeat("p", maxPassword+1))); err == nil {
 		t.Error("a line above the limit: got no error, want one")
+	}
+}
+
+func TestAPasswordNeedsNoEndOfItsPipe(t *testing.T) {
+	for text, want := range map[string]string{"p\n": "p", "\n": "", "\xff\xfe\x0a\x01\n\x00": "\u010a", "\xfe\xff\x00p\x00\n": "p"} {
+		pipe := io.MultiReader(iotest.OneByteReader(strings.NewReader(text)), iotest.ErrReader(errors.New("a read that would block")))
+		if got, err := firstLine(pipe); got != want || err != nil {
+			t.Errorf("%q: got %q and %v, want %q", text, got, err, want)
+		}
 	}
 }
 

@@ -4,5 +4,3 @@ package opening
 
 // drivePath returns false, because only Windows has drive letters.
 func drivePath(string) (native string, ok bool) { return "", false }
-
-func requireDrive(scheme, rawPath string) error { return nil }

@@ -1,11 +1,8 @@
 package opening
 
 import (
-	"fmt"
 	"path/filepath"
 	"strings"
-
-	"github.com/pawlock/pawl/internal/percent"
 )
 
 // drivePath turns /C:/dir, c:/dir and C:\dir\ into C:\dir. It returns false for a path that does
@@ -17,11 +14,4 @@ func drivePath(path string) (native string, ok bool) {
 	}
 	letter := strings.ToUpper(path[:1])
 	return filepath.Clean(letter + path[1:]), "A" <= letter && letter <= "Z"
-}
-
-func requireDrive(scheme, rawPath string) error {
-	if _, ok := drivePath(percent.Decode(rawPath)); !ok {
-		return fmt.Errorf("on Windows its path must begin with the letter of a local drive, as in %s:///C:/locks", scheme)
-	}
-	return rejectDoubtful(filepath.ToSlash(strings.TrimPrefix(rawPath, "/")))
 }

@@ -23,23 +23,6 @@ func Keywords(text string) (pairs [][2]string) {
 	return pairs
 }
 
-// PDO parses a PHP PDO connection string, such as driver:name=value;name=value. It returns nil for any
-// other text.
-func PDO(driver, text string) (pairs [][2]string) {
-	text, ok := strings.CutPrefix(text, driver+":")
-	if !ok || strings.HasPrefix(text, "//") {
-		return nil
-	}
-	for item := range strings.SplitSeq(strings.TrimSuffix(text, ";"), ";") {
-		name, value, ok := strings.Cut(strings.TrimSpace(item), "=")
-		if !ok {
-			return nil
-		}
-		pairs = append(pairs, [2]string{name, value})
-	}
-	return pairs
-}
-
 // PairsURL converts the name-value pairs of a database connection string to a URL. It returns false if
 // they are malformed, or if they name no host, because clients differ in their default host.
 func PairsURL(scheme string, pairs [][2]string) (string, bool) {
@@ -49,7 +32,9 @@ func PairsURL(scheme string, pairs [][2]string) (string, bool) {
 		switch name, value := p[0], p[1]; {
 		case name != "password" && name != "options" && strings.Contains(value, "="):
 			return "", false // a separator is probably missing, so the value includes the next pair, which may be the password
-		case name == "host", name == "port", name == "dbname":
+		case name == "dbname":
+			place[name] = percent.Encode(value, "%/?&@#,;")
+		case name == "host", name == "port":
 			place[name] = percent.Encode(value, "%/?&@#")
 		case value != "":
 			query = append(query, percent.Encode(name, "%&@")+"="+percent.Encode(value, "%&@"))

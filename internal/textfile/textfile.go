@@ -1,23 +1,20 @@
-// Package textfile reads text files, whatever byte order mark and line endings an editor has saved
-// them with.
+// Package textfile reads text files of a limited size.
 package textfile
 
 import (
 	"crypto/tls"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"os"
 	"strings"
-	"unicode/utf16"
 )
 
 // MaxPEM is the maximum size of a file with certificates, a key or credentials. It is many times the
 // size of a bundle of all public CAs.
 const MaxPEM = 4 << 20
 
-// Read returns a file's text, decoded by [Decode]. It rejects a file of more than limit bytes instead
-// of truncating it, because truncation could change its meaning.
+// Read returns a file's text, without a UTF-8 byte order mark. It rejects a file of more than limit
+// bytes instead of truncating it, because truncation could change its meaning.
 func Read(name string, limit int64) (string, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -28,7 +25,7 @@ func Read(name string, limit int64) (string, error) {
 	if int64(len(b)) > limit {
 		return "", TooLarge(name, limit)
 	}
-	return Decode(b), err
+	return strings.TrimPrefix(string(b), "\ufeff"), err
 }
 
 // KeyPair reads a certificate and its key, each of at most MaxPEM bytes.
@@ -41,27 +38,14 @@ func KeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	return tls.X509KeyPair([]byte(cert), []byte(key))
+	pair, err := tls.X509KeyPair([]byte(cert), []byte(key))
+	if err != nil {
+		return pair, fmt.Errorf("%w: give a certificate and its key, as PEM in UTF-8", err)
+	}
+	return pair, nil
 }
 
 // TooLarge returns the error for a file that exceeds its size limit.
 func TooLarge(name string, limit int64) error {
 	return fmt.Errorf("%q is larger than the limit of %g MiB: shorten it, or name another file", name, float64(limit)/(1<<20))
-}
-
-// Decode returns a file's text without its byte order mark, and with LF line endings. It also decodes
-// UTF-16, which PowerShell writes.
-func Decode(b []byte) string {
-	text := string(b)
-	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
-		if len(b) == 0 || len(b)%2 != 0 || order.Uint16(b) != 0xfeff {
-			continue
-		}
-		units := make([]uint16, len(b)/2)
-		for i := range units {
-			units[i] = order.Uint16(b[2*i:])
-		}
-		text = string(utf16.Decode(units))
-	}
-	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(text, "\ufeff"))
 }

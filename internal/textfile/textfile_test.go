@@ -1,11 +1,20 @@
 package textfile
 
-import "testing"
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
 
-func TestTextIsTheSameHoweverItWasSaved(t *testing.T) {
-	for _, saved := range []string{"a\n", "a\r\n", "a\r", "\ufeffa\n", "\xff\xfea\x00\n\x00", "\xfe\xff\x00a\x00\n"} {
-		if got := Decode([]byte(saved)); got != "a\n" {
-			t.Errorf("%q: got %q, want a line with a", saved, got)
-		}
+func TestReadDropsAByteOrderMarkAndKeepsItsLimit(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(name, []byte("\ufeffa\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := Read(name, 5); got != "a\n" || err != nil {
+		t.Errorf("got %q and %v, want a line with a", got, err)
+	}
+	if got, err := Read(name, 4); err == nil {
+		t.Errorf("got %q, want an error for a file above the limit", got)
 	}
 }

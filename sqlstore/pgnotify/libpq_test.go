@@ -115,7 +115,6 @@ func TestNoLoginIsSentWithoutTheProtectionThatWasAskedFor(t *testing.T) {
 		{"a client certificate", plain + "?cert=DIR/cert&key=DIR/key", "", false, false},
 		{"a client certificate keeps a stricter mode", plain + "?cert=DIR/cert&key=DIR/key", "PGSSLMODE=verify-full", true, false},
 		{"libpq's ssl=true", java + "&ssl=true", "", true, true},
-		{"JDBC from XML", "jdbc:" + java + "&amp;ssl=true", "", true, false},
 		{"JDBC in capitals", "jdbc:" + java + "&ssl=TRUE", "", true, false},
 		{"R2DBC", "r2dbc:" + java + "&ssl=true", "", true, false},
 		{"no host", "postgres://u@:PORT/db", "", false, true},

@@ -33,11 +33,8 @@ func TestAdviceForAPathAsURL(t *testing.T) {
 	t.Parallel()
 	a := newAccount(t)
 	for _, path := range []string{`C:\locks`, "c:/locks", `.\locks`, `my\locks`, "/locks", `file:C:\locks`} {
-		if got := a.pawl("ls --url", path).exits(78, "file:///C:/dir"); strings.Contains(got, "redis") {
-			t.Errorf("got %q, want no list of schemes", got)
-		}
+		a.pawl("ls --url", path).exits(78, "for a path write file:///")
 	}
-	a.pawl("ls --url sqlite:locks.db").exits(78, "sqlite:///C:/file")
 }
 
 func TestAdviceForBuiltInCommands(t *testing.T) {

@@ -59,16 +59,11 @@ func TestLibrarySharesAStoreWithTheCLI(t *testing.T) {
 	}
 }
 
-// The system resolves such a path: Windows on the current drive, and Wine at the Linux root.
-func TestLibraryAcceptsAPathWithoutADrive(t *testing.T) {
-	a := newAccount(t)
-	t.Chdir(a.dir)
-	dir := filepath.ToSlash(a.dir[len("C:"):])
-	a.check(os.MkdirAll(dir, 0o700))
-	for _, scheme := range []string{"file", "sqlite"} {
-		a.acquireInLibrary(scheme + "://" + dir + "/" + scheme)
-		_, err := os.Stat(dir + "/" + scheme)
-		a.check(err)
+func TestLibraryRejectsAPathWithoutADrive(t *testing.T) {
+	for _, store := range []string{"file:///locks", "sqlite:///locks.db"} {
+		if _, err := storeurl.Parse(store, file.Opener(), sqlstore.SQLiteOpener()); err == nil || !strings.Contains(err.Error(), ":///C:/locks") {
+			t.Errorf("%s: got %v, want the advice to add a drive", store, err)
+		}
 	}
 }
 

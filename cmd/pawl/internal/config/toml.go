@@ -1,14 +1,14 @@
 package config
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/BurntSushi/toml"
 
-	"github.com/pawlock/pawl/internal/textfile"
+	"github.com/pawlock/pawl/cmd/pawl/internal/input"
 )
 
 // Limits for a configuration file. The TOML decoder's memory use grows with the square of the nesting
@@ -23,15 +23,11 @@ const (
 // readTOML reads and decodes a TOML file. Its errors give the line number, but never the line's text,
 // which may contain a password.
 func readTOML(name string) (map[string]any, error) {
-	text, err := textfile.Read(name, maxSize)
+	text, err := input.ReadText(name, maxSize)
 	if err != nil {
 		return nil, err
 	}
-	doc, err := decodeTOML(text)
-	if err != nil {
-		return nil, cmp.Or(textfile.EncodingError(text), err)
-	}
-	return doc, nil
+	return decodeTOML(text)
 }
 
 func decodeTOML(text string) (map[string]any, error) {
@@ -116,6 +112,8 @@ func pasted(text string, number int) string {
 	for line := range strings.Lines(text) {
 		switch number--; {
 		case number != 0:
+		case !utf8.ValidString(line), strings.Contains(line, "\x00"):
+			return ": retype it, and save the file as UTF-8"
 		case strings.HasPrefix(line, "```"):
 			return ": remove the Markdown code fence (```)"
 		case strings.Contains(line, "\u00a0"):

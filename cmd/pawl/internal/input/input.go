@@ -1,4 +1,4 @@
-// Package input cleans up values that users have pasted.
+// Package input cleans up values that users have pasted, and files that they have saved.
 package input
 
 import (

@@ -33,3 +33,11 @@ func TestOnlyAPairOfQuotesIsDropped(t *testing.T) {
 		}
 	}
 }
+
+func TestTextIsTheSameHoweverItWasSaved(t *testing.T) {
+	for _, saved := range []string{"a\n", "a\r\n", "a\r", "\ufeffa\n", "\xff\xfea\x00\n\x00", "\xfe\xff\x00a\x00\n"} {
+		if got := Text(saved); got != "a\n" {
+			t.Errorf("%q: got %q, want a line with a", saved, got)
+		}
+	}
+}

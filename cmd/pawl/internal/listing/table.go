@@ -9,6 +9,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"golang.org/x/term"
+
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/console"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
@@ -80,7 +82,7 @@ func (w *watcher) draw(locks map[string]lockSeen, err error) error {
 	_ = tab.Flush() // writing to a buffer can't fail
 	text := b.String()
 	if f, ok := w.Out.(*os.File); ok {
-		if rows, columns, ok := console.Size(f); ok {
+		if columns, rows, err := term.GetSize(int(f.Fd())); err == nil {
 			text = fit(text, rows, columns)
 		}
 	}

@@ -50,7 +50,7 @@ type watchEvent struct {
 // closed. It draws a table if the output is a terminal and asJSON is false. Otherwise it prints
 // events.
 func (s Survey) Watch(prefixes []string, interval time.Duration, asJSON bool, stopped <-chan struct{}) error {
-	w := watcher{Survey: s, prefixes: prefixes, json: asJSON, table: !asJSON && console.IsTerminal(s.Out)}
+	w := watcher{Survey: s, prefixes: prefixes, json: asJSON, table: !asJSON && console.IsScreen(s.Out)}
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for first := true; ; first = false {

@@ -46,10 +46,7 @@ func TestAPastedURLMeansTheSameAsACleanOne(t *testing.T) {
 
 func TestARefusalSaysWhatToType(t *testing.T) {
 	for raw, want := range map[string]string{
-		"cache:6379":                              "write redis://cache:6379",
-		"redis:6379":                              "write redis://redis:6379",
-		"http://e1:2379":                          "etcd://",
-		"https://127.0.0.1:9000/locks":            "s3://bucket[/prefix], and add ?endpoint=https://",
+		"cache:6379":                              "is one of file, redis, rediss",
 		"s3://locks?endpoint_url=x":               "explains endpoint, region",
 		"kubernetes://jobs?contxt=x":              "context",
 		"/var/lib/pawl":                           "file:///dir",
@@ -182,21 +179,5 @@ func TestSQLiteOfAnApplicationKeepsItsJournal(t *testing.T) {
 			t.Errorf("%s: got %s, %v, want %s", name, got, err, want)
 		}
 		db.Close()
-	}
-}
-
-func TestAnAddressWithoutASchemeGetsItsAdviceFirst(t *testing.T) {
-	for raw, want := range map[string]string{
-		"localhost:6379":       "write redis://localhost:6379",
-		"[::1]:2379":           "write etcd://[::1]:2379",
-		"z1:2181,z2:2181":      "for that port write zk://",
-		"app:MARKER@db:5432/d": "for that port write postgres://",
-		"cache.example.com":    "put your store's scheme before the address",
-		"MARKER@cache:7000":    "put your store's scheme before the address, as in redis://HOST:PORT. The schemes are ",
-	} {
-		want = "it does not start with SCHEME://; " + want
-		if _, err := open.Parse(raw); err == nil || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "MARKER") {
-			t.Errorf("%q: got %v, want %s, and no password", raw, err, want)
-		}
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/input"
-	"github.com/pawlock/pawl/internal/textfile"
 	"github.com/pawlock/pawl/serve"
 )
 
@@ -28,7 +27,7 @@ type line struct {
 
 // readLines returns the lines of file that are neither empty nor a comment.
 func readLines(file string) ([]line, error) {
-	text, err := textfile.Read(file, maxFile)
+	text, err := input.ReadText(file, maxFile)
 	if err != nil {
 		return nil, err
 	}
@@ -45,14 +44,12 @@ func readLines(file string) ([]line, error) {
 	return lines, nil
 }
 
-// lineError returns the error for a rejected line. If that is part of appended UTF-16, it names
-// the line where the UTF-16 starts.
-func lineError(lines []line, at line, err error) error {
-	hasNUL := func(l line) bool { return strings.Contains(l.name+l.value, "\x00") }
-	if hasNUL(at) {
-		return textfile.UTF16Error(lines[slices.IndexFunc(lines, hasNUL)].number)
+// wrap returns the error for l, which was rejected with err.
+func (l line) wrap(err error) error {
+	if strings.Contains(l.name+l.value, "\x00") { // an editor may not show them
+		err = errors.New("has NUL bytes: save the file as UTF-8")
 	}
-	return fmt.Errorf("line %d %w", at.number, err)
+	return fmt.Errorf("line %d %w", l.number, err)
 }
 
 // A secret is a user's credential: a password hash, or a token. With neither, the user has no login.
@@ -81,7 +78,7 @@ func (l *Login) readUsers() error {
 			at.name = name
 		}
 		if err := l.addUser(at); err != nil {
-			return lineError(lines, at, err)
+			return at.wrap(err)
 		}
 	}
 	l.assignTokens()

@@ -40,7 +40,7 @@ func (l *Login) readRights() error {
 			err = errors.New("repeats a user name: put all of the user's prefixes on one line")
 		}
 		if err != nil {
-			return lineError(lines, at, err)
+			return at.wrap(err)
 		}
 		r.line = at.number
 		l.rights[name] = r

@@ -18,15 +18,9 @@ import (
 // Store returns the file store's entry for the CLI's list of stores.
 func Store() doctor.Store {
 	return doctor.Store{
-		Opener: opener(), Checks: checks(), Run: examine,
+		Opener: file.Opener(), Checks: checks(), Run: examine,
 		Unmade: func(u *storeurl.URL) bool { return !opening.Exists(u.Path) },
 	}
-}
-
-func opener() storeurl.Opener {
-	o := file.Opener()
-	o.Clean = opening.StrictLocalPath
-	return o
 }
 
 type exam struct{ *doctor.Exam }
@@ -55,5 +49,5 @@ func Default() (*storeurl.URL, error) {
 	if err != nil {
 		return nil, err
 	}
-	return storeurl.Parse("file://"+percent.Encode(dir, "%?"), opener())
+	return storeurl.Parse("file://"+percent.Encode(dir, "%?"), file.Opener())
 }
