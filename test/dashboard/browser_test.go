@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -47,7 +48,52 @@ type site struct {
 	url      string
 	requests atomic.Int64
 	stop     func()
+
+	role     atomic.Value // the serve.Role of the user
+	prefix   atomic.Value // the string with which the user's keys begin
+	password atomic.Bool  // whether the user must send a password
+	reads    gate         // holds up the page's reads of a key, on their way to the server
+	posts    gate         // the same for its release requests and forced releases
 }
+
+// A gate holds up its callers while it is shut.
+type gate struct {
+	opened  atomic.Pointer[chan struct{}]
+	arrived atomic.Bool // a caller has come since it was shut
+}
+
+// shut shuts g, and returns a function that opens it. The end of the test opens it too.
+func (g *gate) shut(t *testing.T) (open func()) {
+	opened := make(chan struct{})
+	g.opened.Store(&opened)
+	open = sync.OnceFunc(func() { close(opened) })
+	t.Cleanup(open)
+	return open
+}
+
+func (g *gate) pass(ctx context.Context) error {
+	opened := g.opened.Load()
+	if opened == nil {
+		return nil
+	}
+	g.arrived.Store(true)
+	select {
+	case <-*opened:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (s *site) authorize(r *http.Request) (string, serve.Role) {
+	if _, _, sent := r.BasicAuth(); s.password.Load() && !sent {
+		return "", nobody
+	}
+	return "ops", s.role.Load().(serve.Role)
+}
+
+// nobody is the role of a user without a valid login.
+var nobody serve.Role
 
 // urls are the store URLs that the dashboard shows, by backend name.
 var urls = map[string]string{"redis": "redis://locks.example.com:6379/0"}
@@ -58,13 +104,26 @@ func start(t *testing.T, b driver.Backend, role serve.Role) *site {
 	if err := chromedp.Do(browser); err != nil { // starts the browser on first use
 		t.Fatal(err)
 	}
-	h, err := serve.New(b, &serve.Options{StoreURL: urls[b.Traits().Name], Authorize: func(*http.Request) (string, serve.Role) { return "ops", role }, Log: slog.New(slog.DiscardHandler)})
+	s := &site{backend: b}
+	s.role.Store(role)
+	s.prefix.Store("")
+	h, err := serve.New(b, &serve.Options{
+		StoreURL:  urls[b.Traits().Name],
+		Authorize: s.authorize,
+		Prefixes:  func(string) []string { return []string{s.prefix.Load().(string)} },
+		Log:       slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &site{backend: b}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.requests.Add(1)
+		if strings.HasSuffix(r.URL.Path, "/v1/lock") && s.reads.pass(r.Context()) != nil {
+			return
+		}
+		if r.Method == http.MethodPost && s.posts.pass(r.Context()) != nil {
+			return
+		}
 		http.StripPrefix("/x/y", h).ServeHTTP(w, r)
 	}))
 	s.url = server.URL + "/x/y/"
@@ -116,7 +175,8 @@ type tab struct {
 	ctx context.Context
 }
 
-// open opens a tab whose timers and clock are sped up by the factor faster. The test fails if the page
+// open opens a tab whose timers are sped up by the factor faster. Its clocks move only with
+// window.skipped, so that a busy machine does not make the page stale. The test fails if the page
 // writes a console message that is not in expected. It also fails if the page violates its
 // Content-Security-Policy.
 func (s *site) open(t *testing.T, query string, faster int, expected ...string) *tab {
@@ -147,10 +207,12 @@ func (s *site) open(t *testing.T, query string, faster int, expected ...string) 
 	p := &tab{t, ctx}
 	_, err := chromedp.Call(ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{
 		Source: fmt.Sprintf(`{
-			const faster = %d, { setTimeout, setInterval } = window, now = performance.now.bind(performance);
+			const faster = %d, { setTimeout, setInterval } = window, began = Date.now();
+			window.skipped = 0;
 			window.setTimeout = (f, ms) => setTimeout(f, ms / faster);
 			window.setInterval = (f, ms) => setInterval(f, ms / faster);
-			performance.now = () => now() * faster + (window.skipped || 0);
+			performance.now = () => window.skipped;
+			Date.now = () => began + window.skipped;
 		}`, faster),
 	})
 	p.must(err)
@@ -194,18 +256,46 @@ func (p *tab) get(expression string) string {
 	return v
 }
 
-// pass waits until d has elapsed on the page's clock.
+// pass waits until d has elapsed for the page's timers.
 func (p *tab) pass(d time.Duration) {
 	p.t.Helper()
 	p.get(fmt.Sprintf("new Promise(done => setTimeout(done, %d))", d.Milliseconds()))
 }
 
-// press clicks the button with this text.
+// press clicks the button with this text, as soon as it is enabled.
 func (p *tab) press(text string) {
 	p.t.Helper()
-	button := fmt.Sprintf("[...(document.querySelector('dialog') || document).querySelectorAll('button')].find(b => b.innerText == %q)", text)
-	p.until(button)
-	p.get(button + ".click()")
+	p.until(fmt.Sprintf(`[...(document.querySelector('dialog') || document).querySelectorAll('button:enabled')]
+		.some(b => b.innerText == %q && (b.click(), true))`, text))
+}
+
+// fill opens the dialog of an action, and types a reason.
+func (p *tab) fill(action, reason string) {
+	p.t.Helper()
+	p.press(action)
+	p.until("document.activeElement.id == 'reason'")
+	p.keys(reason)
+}
+
+// follow clicks the link with this text.
+func (p *tab) follow(text string) {
+	p.t.Helper()
+	p.until(fmt.Sprintf("[...document.links].some(a => a.textContent == %q && (a.click(), true))", text))
+}
+
+// lacks fails the test if the page shows one of the texts.
+func (p *tab) lacks(texts ...string) {
+	p.t.Helper()
+	p.lacksIn(p.get("document.body.innerText"), texts...)
+}
+
+func (p *tab) lacksIn(page string, texts ...string) {
+	p.t.Helper()
+	for _, text := range texts {
+		if strings.Contains(page, text) {
+			p.t.Errorf("got a page that says %q, want it not to:\n%s", text, page)
+		}
+	}
 }
 
 // keys types text, or presses keys of package kb.

@@ -130,7 +130,7 @@ func TestPictures(t *testing.T) {
 		{name: "free", query: "?key=free"},
 		{name: "ask", claims: few, query: "?key=deploy/shop", press: ask},
 		{name: "force", claims: few, query: "?key=deploy/shop", press: force},
-		{name: "lost", claims: few[:1], query: "?key=deploy/shop", press: force, then: take, see: "no longer has the key"},
+		{name: "lost", claims: few[:1], query: "?key=deploy/shop", press: force, then: take, see: "The holder has gone"},
 		{name: "ended", claims: few, then: take, see: "ops took it"},
 	} {
 		t.Run(picture.name, func(t *testing.T) {
@@ -150,17 +150,26 @@ func TestPictures(t *testing.T) {
 				picture.then(s)
 				p.see(picture.see)
 			}
-			for _, wide := range []int64{1280, 390} {
-				p.do(chromedp.EmulateViewport(wide, 860))
-				p.until(fmt.Sprintf("document.documentElement.scrollWidth <= %d", wide))
-				p.picture(fmt.Sprintf("%s-%d-light", picture.name, wide), "light")
-				p.picture(fmt.Sprintf("%s-%d-dark", picture.name, wide), "dark")
-			}
+			p.pictures(picture.name)
 			if picture.name == "few" {
 				p.do(chromedp.EmulateViewport(1200, 520, chromedp.EmulateScale(2)))
 				p.picture("dashboard", "light")
 			}
 		})
+	}
+}
+
+// pictures takes pictures of the page on a desktop and on a phone, if -pictures asks for any.
+func (p *tab) pictures(name string) {
+	p.t.Helper()
+	if *pictures == "" {
+		return
+	}
+	for _, wide := range []int64{1280, 390} {
+		p.do(chromedp.EmulateViewport(wide, 860))
+		p.until(fmt.Sprintf("document.documentElement.scrollWidth <= %d", wide))
+		p.picture(fmt.Sprintf("%s-%d-light", name, wide), "light")
+		p.picture(fmt.Sprintf("%s-%d-dark", name, wide), "dark")
 	}
 }
 

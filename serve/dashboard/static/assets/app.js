@@ -2,16 +2,18 @@
 // build step.
 import { html, render, useEffect, useState } from "./preact.js";
 import { Key } from "./key.js";
-import { List } from "./list.js";
-import { ask, link, read, useClock, useLive, visible } from "./live.js";
+import { List, useSearch } from "./list.js";
+import { ask, link, read, useLive, useTick, visible } from "./live.js";
 
 function App() {
 	const [where, setWhere] = useState(read);
 	const [paused, setPaused] = useState(false);
 	const [store, setStore] = useState({});
-	const [said, say] = useState("");
-	const { page, problem, known } = useLive(where, paused);
-	const now = useClock(known);
+	const [results, setResults] = useState(new Map()); // of the last release that was sent, by key
+	const followed = useLive({ key: where.key }, paused);
+	const live = useSearch(followed, where, paused);
+	const refused = live.status == 401;
+	useTick();
 
 	useEffect(() => {
 		const back = () => setWhere(read());
@@ -22,14 +24,15 @@ function App() {
 		document.title = visible(where.key || where.host || where.prefix || "Locks") + (store.store ? " · " + store.store : "");
 	}, [where, store]);
 	// Something has changed: perhaps a lock was lost.
-	useEffect(() => { if (page) ask("v1/store").then(setStore, () => {}); }, [page]);
+	useEffect(() => {
+		if (!refused) ask("v1/store").then(store => setStore({ ...store, at: performance.now() }), () => {});
+	}, [followed.page]);
 	// The link that led here is gone, and the focus with it.
-	useEffect(() => { if (document.activeElement == document.body) document.getElementById("title").focus(); }, [where.key, where.host]);
+	useEffect(() => { if (document.activeElement == document.body) document.getElementById("title")?.focus(); }, [where.key, where.host]);
 
 	const go = (where, replace) => {
 		history[replace ? "replaceState" : "pushState"](null, "", link(where));
 		setWhere(where);
-		say("");
 	};
 	// A click on a link changes the view. With Ctrl it opens a tab, as everywhere.
 	const click = event => {
@@ -40,27 +43,36 @@ function App() {
 		scrollTo(0, 0);
 	};
 
-	return html`<main onClick=${click}>
+	const say = (kind, text) => setResults(old => new Map(old).set(where.key, { kind, text, at: Date.now() }));
+
+	if (refused) return html`<main>
+		<header class="top"><h1>Locks</h1></header>
+		<div role="alert" class="problem"><p>${live.problem}</p></div>
+		<button type="button" onClick=${() => location.reload()}>Log in again</button>
+	</main>`;
+	return html`<main class=${live.stale ? "stale" : ""} onClick=${click}>
 		<header class="top">
 			<div>
 				<h1><a href="?">Locks</a></h1>
 				<p class="lead">${store.store && html`in <bdi>${visible(store.url || store.store)}</bdi>`}${store.role == "viewer" && ", read only"}</p>
 			</div>
-			<${Live} paused=${paused} setPaused=${setPaused} problem=${problem} known=${page && known}/>
+			<${Live} live=${live} paused=${paused} setPaused=${setPaused}/>
 		</header>
-		<p role="status" class="said">${said}</p>
+		<div role="alert" class="problem">
+			${live.problem && html`<p>${live.problem}</p>`}
+			${live.stale && html`<p>This is the <b>last known</b> state, from ${new Date(live.updated).toLocaleTimeString()}. It may have changed since.</p>`}
+		</div>
 		${where.key
-			? html`<${Key} key=${where.key} where=${where} page=${page} now=${now} operator=${store.role == "operator"} say=${say}/>`
-			: html`<${List} where=${where} go=${go} page=${page} now=${now} store=${store}/>`}
+			? html`<${Key} key=${where.key} where=${where} live=${live} operator=${store.role == "operator"} result=${results.get(where.key)} say=${say}/>`
+			: html`<${List} where=${where} go=${go} live=${live} store=${store}/>`}
 	</main>`;
 }
 
-// Live says how old the page is.
-function Live({ paused, setPaused, problem, known }) {
-	const then = known ? ` Last updated at ${new Date(Date.now() - performance.now() + known).toLocaleTimeString()}.` : "";
-	const [state, text] = paused ? ["paused", "Paused." + then]
-		: problem != null ? ["bad", (problem || "No connection to the server.") + then]
-		: known ? ["on", "Live"] : ["", "Connecting"];
+// Live says whether the page follows the store.
+function Live({ live, paused, setPaused }) {
+	const [state, text] = paused ? ["paused", "Paused"]
+		: live.problem || live.stale ? ["bad", "Not live"]
+		: live.page ? ["on", "Live"] : ["", "Connecting"];
 	return html`<div class="live">
 		<span class=${state} role="status">${text}</span>
 		<button type="button" onClick=${() => setPaused(!paused)}>${paused ? "Resume" : "Pause"}</button>

@@ -36,13 +36,32 @@ export function modeOf(holders) {
 export const nameOf = claim => visible(claim.label || claim.holder).split(" ")[0];
 export const hostOf = claim => (/^(?:[^@]*@)?([^@]+):\d+$/.exec(nameOf(claim)) || [])[1];
 
+// fieldsOf returns what follows the first word of a label, as pairs of a name and a value. The CLI
+// writes name=value, and quotes a value as Go does. Any other text is one value without a name.
+function fieldsOf(label) {
+	const rest = label.replace(/^[^ ]*/, "");
+	const found = [...rest.matchAll(/ ([\w.-]+)=(?:"((?:[^"\\]|\\.)*)"|([^ "]+))/gy)];
+	const wellFormed = /^[^ ]+:\d+ /.test(label) && found.map(match => match[0]).join("") == rest;
+	if (!wellFormed) return rest ? [["", rest.slice(1)]] : [];
+	return found.map(([, name, quoted, bare]) => [name, bare ?? visible(unescaped(quoted))]);
+}
+
+const escapes = { a: "\x07", b: "\b", f: "\f", n: "\n", r: "\r", t: "\t", v: "\v", '"': '"', "\\": "\\" };
+const unescaped = text => text.replace(/\\(x[0-7][\da-f]|u[\da-f]{4}|U00(?:0[\da-f]|10)[\da-f]{4}|.)/g,
+	(all, code) => code.length > 1 ? String.fromCodePoint(parseInt(code.slice(1), 16)) : escapes[code] ?? all);
+
+// Fields shows the rest of a label, with the reason first, because the list has room for two lines.
+export function Fields({ label }) {
+	const fields = fieldsOf(label).sort(([a], [b]) => (b == "reason") - (a == "reason"));
+	return fields.length > 0 && html`<span class="more">${fields.map(([name, value]) => html`<span class="field">${name && `${name}: `}<bdi>${value}</bdi></span>`)}</span>`;
+}
+
 // Who names a client. Its host is a link to all that the host holds.
 export function Who({ claim }) {
 	const name = nameOf(claim), host = hostOf(claim), at = host ? name.lastIndexOf(host + ":") : 0;
-	const more = claim.foreign ? "not a pawl lock" : claim.label.slice(name.length + 1);
 	return html`<bdi class="who" title=${name}>${host
 		? html`${name.slice(0, at)}<a href=${link({ host })} title="Locks held by ${host}">${host}</a>${name.slice(at + host.length)}`
-		: name}</bdi>${more && html`<bdi class="more" title=${more}>${more}</bdi>`}`;
+		: name}</bdi>${claim.foreign ? html`<span class="more">not a pawl lock</span>` : html`<${Fields} label=${claim.label}/>`}`;
 }
 
 // Age says for how long a claim has been there. Of a job that has ended, that is when it began.

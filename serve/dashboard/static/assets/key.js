@@ -1,24 +1,39 @@
 // The page of one key: who holds it, who waits, and why it is stuck.
 import { html, useEffect, useRef, useState } from "./preact.js";
-import { Age, age, late, Left, left, modeOf, nameOf, span, Who } from "./claim.js";
-import { ask, link, visible } from "./live.js";
+import { Age, age, count, Fields, late, Left, left, modeOf, nameOf, span, Who } from "./claim.js";
+import { ask, explain, link, visible } from "./live.js";
 
-export function Key({ where, page, now, operator, say }) {
-	const [dialog, open] = useState(null); // the holder it was opened for, or {} to ask all
+export function Key({ where, live, operator, result, say }) {
+	const { page, now, stale, problem } = live;
+	const [dialog, open] = useState(null); // whether it forces, and the holders that it was opened for
+	const sending = result?.kind == "busy" && !dialog;
+	const acts = operator && !stale && !sending;
+	const asked = page ? page.holders.filter(hears) : [];
 	return html`
 		<p><a href=${link({ ...where, key: "" })}>← All locks</a></p>
 		<h2 id="title" tabindex="-1" class="key"><bdi>${visible(where.key)}</bdi></h2>
-		${!page ? html`<section class="card"><p class="empty">Loading…</p></section>` : html`
-			<div class="why">${why(page, now).map(text => html`<p>${text}</p>`)}
-				${operator && page.holders.some(c => !c.foreign && !deaf(c) && !c.done) && html`<button type="button" onClick=${() => open({})}>Ask for release</button>`}
+		<p role="status" class="said ${result?.kind}">${result && html`<span class="soft">${new Date(result.at).toLocaleTimeString()}</span> ${result.text}`}</p>
+		${!page ? !problem && html`<section class="card"><p class="empty">Loading…</p></section>` : html`
+			<div class="why">${(stale ? lastKnown(page) : why(page, now)).map(text => html`<p>${text}</p>`)}
+				${acts && asked.length > 0 && html`<button type="button" onClick=${() => open({ force: false, holders: asked })}>Ask for release</button>`}
 			</div>
-			${page.holders.length + page.waiters.length > 0 && html`<section class="card"><${Queue} page=${page} now=${now} force=${operator && open}/></section>`}
+			${page.holders.length + page.waiters.length > 0 && html`<section class="card">
+				<${Queue} page=${page} now=${now} stale=${stale} force=${acts && (holder => open({ force: true, holders: [holder] }))}/>
+			</section>`}
 			${page.notices.length > 0 && html`<section class="card"><${Notices} notices=${page.notices}/></section>`}`}
-		${dialog && html`<${Dialog} name=${where.key} holder=${dialog} page=${page} say=${say} close=${() => open(null)}/>`}`;
+		${dialog && html`<${Dialog} name=${where.key} ...${dialog} live=${live} say=${say} close=${() => open(null)}/>`}`;
 }
 
 // deaf reports whether the holder never renews, and so hears no notice.
 const deaf = claim => claim.kind == "terraform" || claim.kind == "fleetlock";
+const hears = claim => !claim.foreign && !deaf(claim) && !claim.done;
+
+const namesOf = holders => holders.length == 1 ? nameOf(holders[0]) : count(holders.length, "client");
+
+// lastKnown stands in for why while the page has no news.
+function lastKnown({ holders }) {
+	return [`At the last update, ${holders.length ? namesOf(holders) : "nobody"} held this key.`, "Who holds it now is unknown."];
+}
 
 // kinds explains the claims that outlast their holders.
 const kinds = {
@@ -61,14 +76,14 @@ function why(page, now) {
 
 // Queue lists the holders, and then the waiters in order of arrival. The picture has the
 // past on the left of now, and the lease on the right.
-function Queue({ page, now, force }) {
+function Queue({ page, now, stale, force }) {
 	const { holders, waiters, waiting } = page;
 	const past = Math.max(10000, ...(waiters.length ? waiters : holders).map(c => 1.15 * age(c, page, now)));
 	const lease = Math.max(...holders.map(c => Math.max(c.ttl_ms, c.left_ms)));
 	const row = (claim, place) => {
 		const since = age(claim, page, now), rest = left(claim, page, now);
 		return html`<tr role="row" key=${claim.holder} class=${place ? "waits" : claim.done ? "done" : late(claim, rest) ? "holds late" : "holds"}>
-			<td role="cell" class="place">${place || (claim.done ? "ended" : "holds")}</td>
+			<td role="cell" class="place">${place || (claim.done ? "ended" : stale ? "held" : "holds")}</td>
 			<td role="cell" class="client"><${Who} claim=${claim}/></td>
 			<td aria-hidden="true" class="picture"><${Bar} past=${since == null ? 1 : since / past} rest=${place ? 0 : rest == null ? 1 : rest / lease}/></td>
 			<td role="cell" class="age"><${Age} claim=${claim} ms=${since}/></td>
@@ -81,7 +96,7 @@ function Queue({ page, now, force }) {
 		<thead role="rowgroup"><tr role="row">
 			<th role="columnheader">Place</th>
 			<th role="columnheader">Client</th>
-			<th aria-hidden="true" class="picture"><svg width="100%" height="20"><text x="70%" y="14">now</text></svg></th>
+			<th aria-hidden="true" class="picture"><svg width="100%" height="20"><text x="70%" y="14">${stale ? "last update" : "now"}</text></svg></th>
 			<th role="columnheader">For</th>
 			<th role="columnheader">Lease left</th>
 			<th role="columnheader">Token</th>
@@ -110,45 +125,72 @@ function Notices({ notices }) {
 	</li>`)}</ul>`;
 }
 
-// Dialog asks all holders for release, or forces one. A forced release belongs to the
-// holder that the dialog was opened for, whatever happens to the key meanwhile.
-function Dialog({ name: key, holder, page, say, close }) {
+// Dialog asks holders for release, or forces one. The request names the holders that the dialog
+// was opened for, so the store refuses it for any other, whatever happens to the key meanwhile.
+function Dialog({ name: key, force, holders, live, say, close }) {
 	const box = useRef();
 	const [why, setWhy] = useState("");
+	const [busy, setBusy] = useState(false);
 	const [failed, fail] = useState("");
-	const force = holder.holder;
-	const gone = force && !page.holders.some(c => c.holder == force);
 	useEffect(() => box.current.showModal(), []);
 
+	const [holder] = holders, action = force ? "Force release" : "Ask for release";
+	const obstacle = obstacleTo(holders, live);
+
+	// The result also goes to the page, because the dialog may be closed before it comes.
 	const send = async event => {
 		event.preventDefault();
+		if (busy || obstacle) return;
+		const subject = html`<bdi class="key">${visible(key)}</bdi>`, names = html`<bdi>${namesOf(holders)}</bdi>`;
+		const request = html`${force ? "The forced release" : "The release request"} for ${subject}`;
+		setBusy(true);
+		fail("");
+		say("busy", html`${request} was sent, and can't be cancelled. Waiting for the result…`);
 		try {
-			await (force ? ask("v1/force-release", { key, holder: force, why }) : ask("v1/ask", { key, why }));
+			await (force ? ask("v1/force-release", { key, holder: holder.holder, why }) : ask("v1/ask", { key, holders: holders.map(c => c.holder), why }));
+			say("good", force ? html`Released by force. ${names} no longer has ${subject}.`
+				: html`Release requested. ${holders.length == 1 ? names : html`Each of the ${names}`} is notified at its next renewal of ${subject}.`);
+			if (!box.current?.open) return;
 			box.current.close();
-			say(force ? `Released by force. ${nameOf(holder)} no longer has the key.` : "Release requested. The holder is notified at its next renewal.");
 			if (force) document.getElementById("title").focus(); // the button will go with the holder
 		} catch (error) {
-			fail(error.status == 409 ? "The holder has changed. Nothing was done." : error.message);
+			const refused = error.status < 500;
+			const text = error.status == 409 ? "The holder has changed. Nothing was done." : explain(error);
+			say("failed", html`${request} ${refused ? "was refused" : "is not confirmed"}. ${text}`);
+			fail(error.status ? text : `${text} The request may have been carried out.`);
+			setBusy(false);
 		}
 	};
 	return html`<dialog ref=${box} onClose=${close} aria-labelledby="question">
-		<form onSubmit=${send}>
-			<h2 id="question">${force ? "Force release" : "Ask for release"}</h2>
+		<form onSubmit=${send} aria-busy=${busy}>
+			<h2 id="question">${action}</h2>
 			<dl>
 				<dt>Key</dt><dd class="key"><bdi>${visible(key)}</bdi></dd>
-				${force && html`<dt>Holder</dt><dd><bdi>${nameOf(holder)}</bdi></dd><dt>ID</dt><dd class="key">${force.slice(force.lastIndexOf("/") + 1)}</dd>`}
+				${holders.map(c => html`<dt>Holder</dt><dd><bdi>${nameOf(c)}</bdi><${Fields} label=${c.label}/></dd>`)}
+				${holders.length == 1 && html`<dt>ID</dt><dd class="key">${holder.holder.slice(holder.holder.lastIndexOf("/") + 1)}</dd>`}
 			</dl>
 			<p>${holder.done ? "This job has ended. If you release its key, it can run a second time immediately."
 				: deaf(holder) ? "The next client gets the key immediately. This holder is never notified, so make sure that it has stopped."
+				: holder.foreign ? "The next client gets the key immediately, and this holder is never notified. If its program stores the same value for each holder, pawl can't tell this one from the next."
 				: force ? "The next client in the queue gets the key immediately. This holder may keep working, and then only a fencing token stops its writes."
-				: "The holder is notified at its next renewal, and decides when to release."}</p>
+				: `${holders.length > 1 ? "Each" : "The"} holder is notified at its next renewal, and decides when to release.`}
+				${holders.length > 16 && " Most stores keep only the last 16 requests of a key. To reach every holder, run pawl request-release --wait."}</p>
 			<label for="reason">Reason (shown to the holder)</label>
-			<input id="reason" required maxlength="120" autocomplete="off" value=${why} onInput=${event => setWhy(event.target.value)}/>
-			<p role="alert" class="bad">${failed || gone && "The holder has changed. This one no longer has the key."}</p>
+			<input id="reason" required autocomplete="off" readonly=${busy} value=${why} onInput=${event => setWhy(event.target.value)}/>
+			<p role="alert" class=${busy ? "soft" : "bad"}>${busy ? "The request was sent, and can't be cancelled. Waiting for the result…" : obstacle || failed}</p>
 			<div class="buttons">
-				<button type="button" onClick=${() => box.current.close()}>Cancel</button>
-				<button type="submit" class=${force ? "danger" : "main"}>${force ? "Force release" : "Ask for release"}</button>
+				<button type="button" onClick=${() => box.current.close()}>${busy || failed ? "Close" : "Cancel"}</button>
+				<button type="submit" class=${force ? "danger" : "main"} disabled=${busy || obstacle != ""}>${busy ? "Waiting…" : action}</button>
 			</div>
 		</form>
 	</dialog>`;
+}
+
+// obstacleTo says why no release of these holders is on offer, or returns "".
+function obstacleTo(holders, { page, stale, problem }) {
+	if (!page) return problem;
+	if (stale) return `${problem} Who holds the key now is unknown.`;
+	if (holders.some(named => page.holders.some(c => c.holder == named.holder))) return "";
+	const gone = holders.length == 1 ? "This one no longer has the key." : "None of these has the key any more.";
+	return page.holders.length ? `The holder has changed. ${gone}` : "The holder has gone, and nobody holds the key.";
 }

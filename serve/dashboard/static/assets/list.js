@@ -1,33 +1,55 @@
 // The table of the keys that are held.
 import { html, useEffect, useRef, useState } from "./preact.js";
 import { Age, age, count, hostOf, Left, left, modeOf, nameOf, span, Who } from "./claim.js";
-import { link, visible } from "./live.js";
+import { link, useLive, visible } from "./live.js";
 
 const rows = 100; // locks are drawn at once, so that the page stays quick with thousands of them
 const holdersShown = 5; // of one lock; its own page has the others
 
-export function List({ where, go, page, now, store }) {
+// useSearch completes the list of all locks for a search. If that list is incomplete, the server
+// also scans the whole store for the keys that begin with the text.
+export function useSearch(all, { prefix }, paused) {
+	const found = useLive(prefix && all.page?.more ? { prefix } : null, paused);
+	if (!found.page) return found.problem && !all.problem ? { ...all, problem: found.problem, status: found.status } : all;
+
+	const since = found.page.at - all.page.at;
+	const others = all.page.locks.filter(c => !c.key.startsWith(prefix)).map(c => ({
+		...c, // the durations of a page count from one moment
+		age_ms: c.age_ms < 0 ? -1 : Math.max(0, c.age_ms + since),
+		left_ms: c.left_ms < 0 ? -1 : Math.max(0, c.left_ms - since),
+	}));
+	const older = others.some(c => matches(c.key, prefix)) && all.updated < found.updated ? all : found;
+	return {
+		...older, stale: older.stale || found.stale, problem: older.problem || found.problem,
+		page: { ...found.page, locks: [...found.page.locks, ...others], more: true, searched: !found.page.more },
+	};
+}
+
+const matches = (key, text) => key.toLowerCase().includes(text.toLowerCase());
+
+export function List({ where, go, live: { page, now, stale, problem }, store }) {
 	const [most, setMost] = useState(rows);
 	const [order, setOrder] = useState("key");
 	const { prefix = "", host } = where;
 	useEffect(() => setMost(rows), [prefix, host]);
 
 	const locks = page && locksOf(page.locks, prefix, host).sort(orders[order]);
+	const holds = stale ? "held" : "holds";
 	return html`
 		${host ? html`<p><a href="?">← All locks</a></p><h2 id="title" tabindex="-1">Held by <bdi>${visible(host)}</bdi></h2>`
 			: html`<h2 id="title" tabindex="-1" class="unseen">Held locks</h2>`}
 		<${Search} where=${where} go=${go} found=${locks && locks.length}/>
-		${page && page.paused && html`<p class="quarantine" role="status">New locks wait, because ${page.paused}.</p>`}
-		<section class="card">
+		${page && page.paused && !stale && html`<p class="quarantine" role="status">New locks wait, because ${page.paused}.</p>`}
+		${(locks || !problem) && html`<section class="card">
 			${!locks ? html`<p class="empty">Loading…</p>`
-				: !locks.length ? html`<p class="empty">${page.more ? "This partial list has no matching lock" : host ? `${visible(host)} holds no lock` : "Nobody holds a lock"}${prefix && ` whose key begins with “${visible(prefix)}”`}${store.prefixes && ", among the keys that you have access to"}.</p>`
+				: !locks.length ? html`<p class="empty">${page.more ? "This partial list has no lock" : host ? `${visible(host)} ${holds} no lock` : `Nobody ${holds} a lock`}${prefix && ` whose key contains “${visible(prefix)}”`}${store.prefixes && ", among the keys that you have access to"}.</p>`
 				: html`<${Table} locks=${locks.slice(0, most)} page=${page} now=${now} where=${where} order=${order} setOrder=${setOrder}/>`}
 			${locks && locks.length > most && html`<p class="foot">
 				Showing the first ${most} <button type="button" onClick=${() => setMost(most + rows)}>Show ${rows} more</button>
 			</p>`}
-			${page && page.more && html`<p class="foot">This list is incomplete, because the store has more locks than the server reads in one scan.</p>`}
+			${page && page.more && html`<p class="foot">This list is incomplete, because the store has more locks than the server reads in one scan. ${page.searched ? `It has every key that begins with exactly “${visible(prefix)}”.` : "To search the whole store, type the beginning of a key."}</p>`}
 			${locks && locks.length > 0 && !counted(page) && html`<p class="foot">There are too many locks to count their waiters. Open a key to see its queue.</p>`}
-		</section>
+		</section>`}
 		<${Ended} store=${store}/>`;
 }
 
@@ -37,7 +59,7 @@ const counted = page => page.locks.some(c => c.waiting >= 0);
 function locksOf(claims, prefix, host) {
 	const byKey = new Map();
 	for (const c of claims) {
-		if (c.key.startsWith(prefix)) (byKey.get(c.key) || byKey.set(c.key, []).get(c.key)).push(c);
+		if (matches(c.key, prefix)) (byKey.get(c.key) || byKey.set(c.key, []).get(c.key)).push(c);
 	}
 	return [...byKey].map(([key, all]) => {
 		const holders = all.filter(c => !host || hostOf(c) == host);
@@ -115,7 +137,7 @@ function Search({ where, go, found }) {
 		timer.current = setTimeout(() => go({ ...where, prefix }, true), 150);
 	};
 	return html`<form class="search" role="search" onSubmit=${event => event.preventDefault()}>
-		<label for="prefix">Keys that begin with</label>
+		<label for="prefix">Search keys</label>
 		<input id="prefix" type="search" autocomplete="off" autocapitalize="off" spellcheck="false" value=${text} onInput=${type}/>
 		<span class="soft">${found > 0 && count(found, "lock")}</span>
 	</form>`;
@@ -134,7 +156,7 @@ function Ended({ store }) {
 	return all.length > 0 && html`<section class="card">
 		<h3>Lost or force-released locks</h3>
 		<ul class="events">${all.map(e => html`<li>
-			<span class="soft">${span(e.ago_ms)} ago</span>
+			<span class="soft">${span(e.ago_ms + performance.now() - store.at)} ago</span>
 			<a class="key" href=${link({ key: e.key })}><bdi>${visible(e.key)}</bdi></a>
 			<span>${e.reason == "forced" ? html`<bdi>${e.by || "somebody"}</bdi> took it from ${who(e)}${e.why && html`: <bdi>${e.why}</bdi>`}` : html`${who(e)} ${reasons[e.reason] || `lost it: ${e.reason}`}`}</span>
 		</li>`)}</ul>

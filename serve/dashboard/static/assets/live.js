@@ -15,31 +15,79 @@ export const visible = text => text.replace(/(?![\t\n\u200c\u200d\u{e0020}-\u{e0
 const words = new Set(["label", "next", "by", "why", "error"]);
 const parse = text => JSON.parse(text, (name, value) => words.has(name) ? visible(value) : value);
 
-// ask sends a request, a POST if there is a body. The error has the server's own words.
-export async function ask(url, body) {
-	const answer = await fetch(url, body && { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
+// With this header, a refused login comes back as status 401, and not as the browser's own prompt.
+const headers = { "X-Requested-With": "XMLHttpRequest" };
+
+// fetch refuses an address with a password, which a relative one inherits if the page was opened with one.
+const absolute = url => new URL(url, location.origin + location.pathname);
+
+// refusal returns the error of a response. It has the server's own words.
+async function refusal(answer) {
 	const json = await answer.text().then(parse).catch(() => ({}));
-	if (!answer.ok) throw Object.assign(new Error(json.error || `the server responded with status ${answer.status}`), { status: answer.status });
-	return json;
+	return Object.assign(new Error(json.error || `the server responded with status ${answer.status}`), { status: answer.status });
+}
+
+// ask sends a request, a POST if there is a body. An error has no status if no response came.
+export async function ask(url, body) {
+	const post = body && { method: "POST", headers: { ...headers, "Content-Type": "application/json" }, body: JSON.stringify(body) };
+	const answer = await fetch(absolute(url), { headers, signal: AbortSignal.timeout(30000), ...post });
+	if (!answer.ok) throw await refusal(answer);
+	return parse(await answer.text());
+}
+
+// explain writes an error as sentences. It leaves out the operation and the key, which the page shows.
+export function explain(error) {
+	if (!error.status) return "No connection to the server.";
+	if (error.status == 401) return "Your login is no longer valid.";
+	const text = error.message.replace(/^(list|inspect|force-release|request release of)( "([^"\\]|\\.)*")?: /, "").replace(/^why /, "the reason ");
+	return text[0].toUpperCase() + text.slice(1).replace(/\.?$/, ".");
+}
+
+// events yields the name and the data of each server-sent event. EventSource would hide the status
+// of a refusal.
+async function* events(url, signal) {
+	const answer = await fetch(absolute(url), { headers, signal });
+	if (!answer.ok) throw await refusal(answer);
+	const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+	let name, line = "";
+	for (let chunk; !(chunk = await reader.read()).done;) {
+		const parts = chunk.value.split("\n"), rest = parts.pop();
+		for (const part of parts) {
+			line += part;
+			if (line.startsWith("event: ")) name = line.slice("event: ".length);
+			if (line.startsWith("data: ")) yield [name, parse(line.slice("data: ".length))];
+			line = "";
+		}
+		line += rest;
+	}
 }
 
 // listen and poll call hear with each new state, and fail while there is none. They return
 // a function that ends them. A stream also says when the state is still the same.
 function listen(url, hear, fail, same) {
-	let stream, retry;
-	const open = () => {
-		stream = new EventSource(url);
-		stream.addEventListener("locks", event => hear(parse(event.data)));
-		stream.addEventListener("same", event => same(JSON.parse(event.data)));
-		stream.addEventListener("problem", event => fail(parse(event.data).error));
-		stream.onerror = () => { // the browser itself tries again only after some errors
-			fail("");
-			stream.close();
-			retry = setTimeout(open, 2000);
-		};
+	const end = new AbortController();
+	let retry;
+	const open = async () => {
+		let pause = 2000;
+		try {
+			let heard = false;
+			for await (const [name, data] of events(url, end.signal)) {
+				if (end.signal.aborted) return;
+				heard = true;
+				if (name == "locks") hear(data);
+				if (name == "same") same(data);
+				if (name == "problem") fail({ status: 502, message: data.error });
+			}
+			// The server ends a stream when the user's permissions change. The next response says how.
+			if (heard) pause = 200;
+			else fail({});
+		} catch (error) {
+			end.signal.aborted || fail(error);
+		}
+		if (!end.signal.aborted) retry = setTimeout(open, pause);
 	};
 	open();
-	return () => { clearTimeout(retry); stream.close(); };
+	return () => { clearTimeout(retry); end.abort(); };
 }
 
 function poll(url, hear, fail) {
@@ -49,7 +97,7 @@ function poll(url, hear, fail) {
 			const state = await ask(url);
 			over || hear(state);
 		} catch (error) {
-			over || fail(error.status ? error.message : "");
+			over || fail(error);
 		}
 		if (!over) timer = setTimeout(next, 1000);
 	};
@@ -57,32 +105,66 @@ function poll(url, hear, fail) {
 	return () => { over = true; clearTimeout(timer); };
 }
 
-// useLive returns the newest state of what where names, a list or one key, and as of when
-// that is known. A hidden page asks for nothing, because a browser has six connections to a
-// server for all its tabs. Neither does a paused one, unless a click led to something that
-// was not there yet.
-export function useLive(where, paused) {
-	const [page, setPage] = useState(null);
-	const [problem, setProblem] = useState(null); // null while all is well, "" without a connection
+// Leases count down for this many milliseconds after the last news, and then stand still: a lease
+// that was renewed unseen must not look expired.
+const countdown = 3000;
+
+// useLive follows one key, the list of the keys with a prefix, or nothing if what is null. It returns
+//
+//	page     the newest state, or null
+//	stale    whether that is only the last known state
+//	updated  when it was last confirmed, by the wall clock
+//	now      the time for which to draw it, by performance.now
+//	problem  why there is no news, or ""
+//	status   the HTTP status of that problem, if it has one
+//
+// A hidden page asks for nothing, because a browser has six connections to a server for all its
+// tabs. Neither does a paused one, unless a click led to something that was not there yet.
+export function useLive(what, paused) {
+	const [got, setGot] = useState({}); // the url, with its page and its error
 	const hidden = useHidden();
-	const shown = useRef(""), known = useRef(0), opened = useRef(0);
-	const url = where.key ? "v1/lock" + link({ key: where.key }) : "v1/events" + link({ prefix: where.prefix });
+	const known = useRef(0), updated = useRef(0), opened = useRef(0);
+	const url = what && (what.key ? "v1/lock" : "v1/events") + link(what);
+	const { page = null, error } = got.url == url ? got : {};
 
 	useEffect(() => {
-		if (hidden || paused && shown.current == url) return;
+		if (!url || hidden || paused && page) return;
 		opened.current = performance.now();
-		const same = ({ age_ms = 0 }) => { known.current = performance.now() - age_ms; };
-		const stop = (where.key ? poll : listen)(url, state => {
+		const same = ({ age_ms = 0 }) => {
+			known.current = performance.now() - age_ms;
+			updated.current = Date.now() - age_ms;
+		};
+		const stop = (what.key ? poll : listen)(url, state => {
 			same(state);
-			shown.current = url;
-			setPage({ ...state, at: known.current });
-			setProblem(null);
+			setGot({ url, page: { ...state, at: known.current } });
 			if (paused) stop();
-		}, setProblem, same);
-		return stop;
+		}, error => {
+			const forbidden = error.status == 401 || error.status == 403;
+			setGot(old => ({ url, error, page: old.url == url && !forbidden ? old.page : null }));
+			if (error.status == 401) stop(); // the server would log each retry as a refused login
+		}, same);
+		return () => { stop(); opened.current = Infinity; };
 	}, [url, paused, hidden]);
-	const slow = performance.now() - Math.max(opened.current, known.current) > 10000;
-	return { page: page && page.key == where.key ? page : null, problem: problem ?? (slow ? "The store is slow." : null), known: known.current };
+
+	// Only the wall clock is sure to run while the machine sleeps.
+	const silence = Math.max(performance.now() - known.current, Date.now() - updated.current);
+	const overdue = page != null && silence > patience(page);
+	const stale = page != null && (paused || error != null || overdue);
+	const waited = performance.now() - opened.current;
+	const slow = url && (page ? overdue && !paused && waited > countdown : waited > 10000);
+	return {
+		page, stale, updated: updated.current, status: error?.status,
+		now: known.current + (stale ? 0 : Math.min(silence, countdown)),
+		problem: error ? explain(error).replace(/(, and nothing was done)?\. Try again\.$/, ".") : slow ? "The store or the server is slow to respond." : "",
+	};
+}
+
+// patience returns for how many milliseconds a page counts as current without news. The page of a
+// key calls leases valid, so once its countdown has stopped, it does not outlast any of them.
+function patience(page) {
+	if (!page.key) return 10000;
+	const leases = page.holders.map(c => c.left_ms).filter(ms => ms >= 0);
+	return Math.max(countdown, Math.min(5000, ...leases));
 }
 
 function useHidden() {
@@ -95,13 +177,11 @@ function useHidden() {
 	return hidden;
 }
 
-// useClock returns the time of what is shown, in milliseconds. It stops soon after the last
-// news: a lease that was renewed unseen must not look expired.
-export function useClock(known) {
+// useTick draws the page again twice a second, so that time passes on it.
+export function useTick() {
 	const [, tick] = useState(0);
 	useEffect(() => {
 		const timer = setInterval(() => tick(n => n + 1), 500);
 		return () => clearInterval(timer);
 	}, []);
-	return Math.min(performance.now(), known + 3000);
 }
