@@ -17,7 +17,7 @@ func TestTheScriptOfTheDocumentsQueuesOneRun(t *testing.T) {
 	// trigger starts the script. Its job logs name, and runs until finish is called.
 	trigger := func(name string) (finish func()) {
 		job := `printf %s "$1" >>"$2"; cat`
-		cmd := exec.CommandContext(t.Context(), "sh", "-c", fenced(t, "sh")[0], "script", "sh", "-c", job, "job", name, runs)
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", fenced(t, "recipes.md", "sh")[0], "script", "sh", "-c", job, "job", name, runs)
 		cmd.Env = append(os.Environ(), "PAWL_URL="+url, "PAWL_WAIT=2m")
 		input, _ := cmd.StdinPipe() // if this fails, so does Start
 		if err := cmd.Start(); err != nil {

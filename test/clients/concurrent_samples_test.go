@@ -261,11 +261,10 @@ await Promise.all([locks.close(), db.destroy()]);
 
 func TestConcurrentCallersOfTheORMRecipes(t *testing.T) {
 	t.Parallel()
-	const page = "guides/fencing.md"
-	sqlalchemy := change(t, blocks(t, page, "python", "from sqlalchemy")[0], "wait=20, max_hold=30", "wait=600, max_hold=600")
+	sqlalchemy := change(t, blocks(t, "guides/fencing.md", "python", "from sqlalchemy")[0], "wait=20, max_hold=30", "wait=600, max_hold=600")
 	asyncSQLAlchemy := change(t, sqlalchemy, "orm import sessionmaker", "ext.asyncio import async_sessionmaker as sessionmaker", "def ", "async def ",
 		"with ", "async with ", "session.get", "await session.get")
-	typeORM := change(t, blocks(t, page, "js", "function deposit")[0], "20_000", "600_000")
+	typeORM := change(t, blocks(t, "guides/fencing-more.md", "js", "function deposit")[0], "20_000", "600_000")
 	inPython := func(t *testing.T, sample string) *exec.Cmd {
 		return python(t, "python-orms", "-c", pythonCallers+sample+sqlalchemyCallers)
 	}

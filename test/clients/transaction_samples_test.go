@@ -73,9 +73,9 @@ const (
 )
 
 func goTransactions() []transactionSample {
-	sample := func(name, key, begin string) transactionSample {
+	sample := func(name, key, page, begin string) transactionSample {
 		return transactionSample{name, key, true, func(t *testing.T) *exec.Cmd {
-			printed := change(t, blocks(t, "guides/fencing.md", "go", begin)[0], "15*time.Second", "time.Hour", "5 * time.Second", "time.Hour")
+			printed := change(t, blocks(t, page, "go", begin)[0], "15*time.Second", "time.Hour", "5 * time.Second", "time.Hour")
 			write := regexp.MustCompile(`.*"UPDATE .*\n`).FindString(printed)
 			send := func(sql string) string { return fmt.Sprintf("tx.ExecContext(ctx, %q)\n", sql) }
 			code := change(t, callerCode(t, "main.go.txt"), "PRINTED", printed,
@@ -83,7 +83,10 @@ func goTransactions() []transactionSample {
 			return exec.CommandContext(t.Context(), buildGoSample(t, code), "0")
 		}}
 	}
-	return []transactionSample{sample("Go", "invoice/42", "guard :="), sample("Go multi", "account/1", "locks :=")}
+	return []transactionSample{
+		sample("Go", "invoice/42", "guides/fencing.md", "guard :="),
+		sample("Go multi", "account/1", "guides/fencing-more.md", "locks :="),
+	}
 }
 
 func nodeTransactions() []transactionSample {
@@ -100,8 +103,8 @@ func nodeTransactions() []transactionSample {
 		}}
 	}
 	return []transactionSample{
-		sample("TypeORM", "guides/fencing.md", "function deposit", "await manager.query(%q)"),
-		sample("Kysely", "guides/fencing-sql.md", "pool.on", "await sql.raw(%q).execute(tx)"),
+		sample("TypeORM", "guides/fencing-more.md", "function deposit", "await manager.query(%q)"),
+		sample("node-postgres", "guides/fencing.md", "pool.on", "await db.query(%q)"),
 	}
 }
 
@@ -123,15 +126,15 @@ func pythonTransactions(which string) []transactionSample {
 			"(engine)", "(engine, class_=AsyncSession)", "def ", "async def ", "with ", "async with ", "session.get", "await session.get"),
 		sample("django", "counter/1", "guides/django.md", "# shop/views.py", "connection.cursor().execute(%q)",
 			"from .models import Counter", "", `locks = pawlock.Client("`+documented+`")`, ""),
-		sample("psycopg", "account/1", "guides/fencing-sql.md", "def deposit", "db.execute(%q)"),
-		sample("async_psycopg", "account/1", "guides/fencing-sql.md", "def deposit", "await db.execute(%q)",
+		sample("psycopg", "account/1", "guides/fencing-more.md", "def deposit", "db.execute(%q)"),
+		sample("async_psycopg", "account/1", "guides/fencing-more.md", "def deposit", "await db.execute(%q)",
 			"def ", "async def ", "with ", "async with ", "db.execute", "await db.execute"),
-		sample("asyncpg", "account/1", "guides/fencing-sql.md", "async def deposit", "await db.execute(%q)"),
+		sample("asyncpg", "account/1", "guides/fencing-more.md", "async def deposit", "await db.execute(%q)"),
 	}
 }
 
 func printedTimeouts(t *testing.T) string {
-	return change(t, blocks(t, "guides/fencing.md", "sql", "SELECT set_config")[0], "15s", sampleLimit.String())
+	return change(t, blocks(t, "guides/fencing-more.md", "sql", "SELECT set_config")[0], "15s", sampleLimit.String())
 }
 
 func callerCode(t *testing.T, name string) string {
@@ -156,7 +159,7 @@ func TestThePrintedTimeoutsKeepStricterOnes(t *testing.T) {
 }
 
 // node-postgres reports the failure of an idle connection to the pool, and that of a busy one to the connection.
-func TestTheKyselySampleSurvivesABrokenIdleConnection(t *testing.T) {
+func TestTheNodePostgresSampleSurvivesABrokenIdleConnection(t *testing.T) {
 	t.Parallel()
 	r := startSampleRun(t, nodeTransactions()[1], onPostgres)
 	first := r.ask("printed")

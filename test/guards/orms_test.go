@@ -17,7 +17,7 @@ import (
 	"github.com/pawlock/pawl/fence/fencesql"
 )
 
-// CheckPgx and the GORM function in docs/guides/fencing-sql.md share their marks with a Guard.
+// CheckPgx and the GORM function in docs/guides/fencing-more.md share their marks with a Guard.
 func TestTheDocumentFencesGORMAndPgx(t *testing.T) {
 	const key = "a'b ? $1 %25 ü\x00"
 	errRollback := errors.New("roll back")

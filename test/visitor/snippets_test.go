@@ -23,13 +23,12 @@ func TestTheCodeInTheDocumentsIsTested(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tests.WriteString(flat(read(t, repo, "examples/cache/cache.go"))) // its tests are beside it
 	adapters, err := filepath.Glob(filepath.Join(repo, "adapters/*/*lock.go"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var guides []string
-	for name := range strings.FieldsSeq("fencing.md fencing-resources.md fencing-sql.md metrics.md overload.md recipes.md") {
+	for name := range strings.FieldsSeq("fencing.md fencing-more.md metrics.md overload.md recipes.md") {
 		guides = append(guides, filepath.Join(repo, "docs/guides", name))
 	}
 	for _, doc := range slices.Concat(adapters, guides) {
@@ -39,7 +38,7 @@ func TestTheCodeInTheDocumentsIsTested(t *testing.T) {
 		}
 		found := 0
 		for _, b := range blocks(text) {
-			if b.lang != "go" {
+			if b.lang != "go" || b.mark == "<!-- run by test/clients -->" { // That package compiles the block itself.
 				continue
 			}
 			found++
