@@ -28,7 +28,7 @@ type renewed struct {
 }
 
 type gone struct {
-	Error  string  `json:"error"`
+	problem
 	Reason string  `json:"reason"`
 	Notice *notice `json:"notice"`
 
@@ -143,7 +143,9 @@ func (h *Handler) release(ctx context.Context, u user, in releaseIn) answer {
 		g.Repeated = true
 		return answer{http.StatusGone, g}
 	case errors.Is(err, driver.ErrLost):
-		return h.lost("release", c, err, "If this was your second try, the first has released the lock. If not, somebody else may have worked at the same time")
+		g := h.lost("release", c, err, "If this was your second try, the first has released the lock. If not, somebody else may have worked at the same time").body.(gone)
+		g.Summary = fmt.Sprintf("release %q: %v. Somebody else may have worked at the same time", c.Key, err)
+		return answer{http.StatusGone, g}
 	case err != nil:
 		return h.storeFailed("release", c.Key, err, "Release it again, or it will expire after its TTL")
 	}
@@ -187,7 +189,7 @@ func (h *Handler) lost(op string, c driver.Claim, err error, advice string) answ
 }
 
 func goneOf(op string, c driver.Claim, err error, advice string) gone {
-	g := gone{Error: fmt.Sprintf("%s %q: %v. %s", op, c.Key, err, advice), Reason: driver.Expired}
+	g := gone{problem: problemOf(http.StatusGone, fmt.Sprintf("%s %q: %v. %s", op, c.Key, err, advice)), Reason: driver.Expired}
 	var lost *driver.LostError
 	if errors.As(err, &lost) {
 		g.Reason, g.Notice = lost.Reason, noticeOf(lost.Notice)

@@ -16,9 +16,9 @@ import (
 	"github.com/pawlock/pawl/serve"
 )
 
-// The released packages for Python and Node match these five phrases, in _server.py and protocol.ts.
-// If this test fails, restore the server's wording: a change to the packages reaches no installed copy.
-func TestThePhrasesThatReleasedPackagesMatchStay(t *testing.T) {
+// The Python and Node packages of 0.21.0 match these five phrases, and later ones read the code. If a
+// phrase fails, restore the server's wording: a change to the packages reaches no installed copy.
+func TestAnErrorHasItsCodeAndThePhraseThatReleasedPackagesMatch(t *testing.T) {
 	const (
 		stopping    = `^this server is stopping`
 		incomplete  = `^the request did not arrive completely$`
@@ -26,6 +26,7 @@ func TestThePhrasesThatReleasedPackagesMatchStay(t *testing.T) {
 		denied      = `does not permit it to this server`
 		secondTry   = `If this was your second try, the first has released the lock\. If not, somebody`
 	)
+	codes := map[string]string{stopping: "stopping", incomplete: "not_done", nothingDone: "not_done", denied: "denied", secondTry: "lost"}
 	shared, private := serve.Options{}, serve.Options{Explain: error.Error}
 	for _, options := range []serve.Options{shared, private} {
 		synctest.Test(t, func(t *testing.T) {
@@ -33,6 +34,9 @@ func TestThePhrasesThatReleasedPackagesMatchStay(t *testing.T) {
 				t.Helper()
 				if text, _ := got["error"].(string); !regexp.MustCompile(phrase).MatchString(text) {
 					t.Errorf("got %q, want a match of %s", text, phrase)
+				}
+				if got["code"] != codes[phrase] {
+					t.Errorf("got %v, want the code %s", got, codes[phrase])
 				}
 			}
 			b := &backendtest.Faulty{Backend: memory.New(nil)}

@@ -95,7 +95,7 @@ func (h *Handler) terraform(w http.ResponseWriter, r *http.Request, u user) {
 	}
 	switch {
 	case err != nil:
-		send(w, failure(statusOf(err), err.Error()))
+		send(w, unreadable(err))
 	case lock:
 		send(w, h.lock(r.Context(), u, key, info))
 	default:

@@ -12,7 +12,7 @@ import type { Cancellation } from "./cancellation.js";
 import { newId } from "./claim-id.js";
 import { LockHeldError, UnavailableError, withHolder } from "./errors.js";
 import type { ParsedHandle } from "./handle.js";
-import { DENIED, GoneError, LoginError } from "./protocol.js";
+import { GoneError, isDenial, LoginError, ServerTooOldError } from "./protocol.js";
 import type { Server } from "./server.js";
 import type { Answers, Handle, Requests } from "./store.js";
 
@@ -49,10 +49,10 @@ export class Marker {
         this.#claim.id = newId();
         throw new UnavailableError(`${what}: the response arrived too late`);
       }
-      if (error instanceof UnavailableError && !error.message.includes(DENIED)) throw error;
+      if (error instanceof UnavailableError && !isDenial(error)) throw error;
 
       this.#mayBeStored = false;
-      if (error instanceof LoginError) throw error;
+      if (error instanceof LoginError || error instanceof ServerTooOldError) throw error;
       if (error instanceof LockHeldError) {
         const who = error.holder?.label ? ` by ${error.holder.label}` : "";
         const advice = "If that process has died, acquire the lock again";

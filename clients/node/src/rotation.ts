@@ -1,5 +1,5 @@
 import { PawlError, UnavailableError } from "./errors.js";
-import { DENIED, LoginError } from "./protocol.js";
+import { isDenial, LoginError } from "./protocol.js";
 import type { Server } from "./server.js";
 
 /**
@@ -25,7 +25,7 @@ export class Rotation {
    */
   mayExplain(error: unknown, sent: number, waitMs: number, now: number): boolean {
     const final = error instanceof PawlError && !(error instanceof UnavailableError);
-    const denied = error instanceof LoginError || (final && error.message.includes(DENIED));
+    const denied = error instanceof LoginError || (final && isDenial(error));
     if (!denied || !this.server.reached) return false;
     this.#permitted ||= error instanceof LoginError; // The client has authenticated successfully before.
     if (waitMs === 0) return true; // The server does not retry a try-lock, so only the next request shows the cause.

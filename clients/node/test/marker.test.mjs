@@ -35,7 +35,7 @@ test("a held marker leaves the lock alone", async (t) => {
   assert.deepEqual(requests(s), ["acquire marker"]);
 });
 
-for (const [status, body] of [[400, {}], [403, {}], [502, { error: "the store redis does not permit it to this server", denied: true }]]) {
+for (const [status, body] of [[400, {}], [403, {}], [502, { code: "denied", error: "the store redis does not permit it to this server" }]]) {
   test(`after the status ${status}, a handle is resumed without a marker`, async (t) => {
     const s = stage(t);
     const lease = s.client.resume(handle);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { decode, storeName } from "./internals.mjs";
+import { decode, mayHaveArrived, storeName } from "./internals.mjs";
 import { stage, times } from "./stage.mjs";
 
 test("a crowd warns once in each outage, after five seconds, and keeps waiting", async (t) => {
@@ -68,12 +68,17 @@ test("the name of a store has no part of a password", () => {
 });
 
 test("an error has no advice for HTTP clients", () => {
-  const failed = 'op "k. Send it again": the store has failed';
-  for (const [advice, want] of [
-    [". Send the request again, with the same id if it has one: the lock may have been granted", ": the lock may have been granted"],
-    [". Send the request again", ""],
-    [". Send it again, or the lock request will expire after its TTL", ""],
-    [". Release it again, or it will expire after its TTL", ""],
-    [". Try again", ". Try again"],
-  ]) assert.throws(() => decode("acquire", "", 502, JSON.stringify({ error: failed + advice }), true), { name: "UnavailableError", message: failed + want });
+  const answer = JSON.stringify({ code: "failed", error: "it has failed. Send it again", summary: "it has failed" });
+  assert.throws(() => decode("acquire", "", 502, answer, true), { name: "UnavailableError", message: "it has failed" });
+});
+
+test("only the code says that nothing was done", () => {
+  const error = "this server is stopping, and nothing was done. Try again";
+  for (const [code, arrived] of [["not_done", false], ["stopping", false], ["failed", true], [undefined, true]]) {
+    assert.throws(() => decode("release", "", 503, JSON.stringify({ code, error }), false), (e) => mayHaveArrived(e) === arrived);
+  }
+});
+
+test("an error of a proxy is not taken for an old server", () => {
+  assert.throws(() => decode("acquire", "", 400, '{"error":"bad request"}', false), /400: bad request$/);
 });

@@ -101,17 +101,15 @@ test("a late response revives nothing", async (t) => {
   assert.throws(lease.check, /no renewal succeeded before the lease expired$/);
 });
 
-for (const advice of ["The lock lasts as long as before: try again until then", "Try again"]) {
-  test(`a loss names the last failure without "${advice}"`, async (t) => {
-    const [s, lease] = await hold(t);
-    const failed = assert.rejects(lease.renew, new RegExp(advice));
-    await s.pass();
-    s.open[0].answer(503, { error: `the store has failed. ${advice}` });
-    await failed;
-    await s.pass(29_000);
-    assert.throws(lease.check, /the store has failed$/);
-  });
-}
+test("a loss names the last failure without its advice to try again", async (t) => {
+  const [s, lease] = await hold(t);
+  const failed = assert.rejects(lease.renew, /it has failed$/);
+  await s.pass();
+  s.open[0].answer(503, { error: "it has failed. Try again", summary: "it has failed" });
+  await failed;
+  await s.pass(29_000);
+  assert.throws(lease.check, /it has failed$/);
+});
 
 test("renew does not extend maxHoldMs", async (t) => {
   const [s, lease] = await hold(t, (client) => client.mutex("k", manual).acquire({ maxHoldMs: 35_000 }));

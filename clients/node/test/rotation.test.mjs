@@ -2,9 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { PawlError } from "pawlock";
-
-import { Rotation } from "./internals.mjs";
+import { decode, Rotation } from "./internals.mjs";
 import { stage } from "./stage.mjs";
 
 const DENIAL = "the store redis does not permit it to this server";
@@ -13,7 +11,7 @@ const DENIAL = "the store redis does not permit it to this server";
 async function deny(s, count, afterMs) {
   for (let i = 0; i < count; i++) {
     await s.pass(afterMs);
-    s.open[0].answer(403, { error: DENIAL });
+    s.open[0].answer(403, { code: "denied", error: DENIAL });
     await s.pass();
   }
 }
@@ -54,6 +52,7 @@ test("a forbidden key is not retried", async (t) => {
 
 test("a waiter's first try is retried only if the password has worked before", () => {
   for (const reached of [false, true]) {
-    assert.equal(new Rotation({ reached }, 30_000).mayExplain(new PawlError(DENIAL), 0, 0, 1), reached);
+    const denied = () => decode("acquire", "", 502, JSON.stringify({ code: "denied", error: DENIAL }), true);
+    assert.throws(denied, (error) => new Rotation({ reached }, 30_000).mayExplain(error, 0, 0, 1) === reached);
   }
 });

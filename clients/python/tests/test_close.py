@@ -15,7 +15,7 @@ from pawlock._server import Server
 from pawlock._transport._connection import Connection
 
 ONCE_HANDLE = "pawl1." + base64.urlsafe_b64encode(b'{"k":"k","f":7,"w":1,"c":1,"e":1}').decode()
-STOPPING = 503, {"error": "this server is stopping: use another server, or try again"}
+STOPPING = 503, {"code": "stopping", "error": "this server is stopping"}
 
 
 class Close(Stage):

@@ -66,7 +66,7 @@ class Marker(Stage):
         self.assertEqual(self.sent["renew"] + self.sent["release"] + self.sent["withdraw"], [])
 
     def test_a_denied_marker_is_done_without(self):
-        denied = {"error": "the store redis does not permit it to this server", "denied": True}
+        denied = {"code": "denied", "error": "the store redis does not permit it to this server"}
         for status, answer in (403, {}), (400, {}), (502, denied):
             self.script("acquire", (0, status, answer))
             self.client.resume(FULL_HANDLE).release()

@@ -3,12 +3,14 @@
 import asyncio
 import contextvars
 import gc
+import json
 import threading
 import weakref
 
 from stage import GRANT, HUNG, Stage, eventually
 
-from pawlock import Client, Observer, UnavailableError
+from pawlock import Client, Observer, PawlError, UnavailableError
+from pawlock._server import _decode
 from pawlock._transport._private import _store_name
 
 DOWN = 503, {"error": "the store is down"}
@@ -61,18 +63,21 @@ class Outage(Stage):
         self.assertEqual(self.times, [1 + 5])
 
     def test_an_error_has_no_advice_for_http_clients(self):
-        failed, unknown = 'op "k. Send it again": the store has failed', ": the lock may have been granted"
-        for advice, want in {
-            ". Send the request again, with the same id if it has one" + unknown: unknown,
-            ". Send the request again": "",
-            ". Send it again, or the lock request will expire after its TTL": "",
-            ". Release it again, or it will expire after its TTL": "",
-            ". Try again": ". Try again",
-        }.items():
-            self.script("acquire", *[(60, 502, {"error": failed + advice})] * 2)
-            with self.assertRaises(UnavailableError) as caught:
-                self.client.mutex("k", wait=0).acquire()
-            self.assertEqual(str(caught.exception).partition("502: ")[2], failed + want)
+        answer = {"code": "failed", "error": "it has failed. Send it again", "summary": "it has failed"}
+        self.script("acquire", *[(60, 502, answer)] * 2)
+        lock = self.client.mutex("k", wait=0)
+        self.assertRaisesRegex(UnavailableError, "502: it has failed$", lock.acquire)
+
+    def test_only_the_code_says_that_nothing_was_done(self):
+        text = "this server is stopping, and nothing was done. Try again"
+        for code, arrived in {"not_done": False, "stopping": False, "failed": True, None: True}.items():
+            with self.subTest(code), self.assertRaises(UnavailableError) as caught:
+                _decode("release", "", 503, json.dumps({"code": code, "error": text}).encode(), private=False)
+            self.assertEqual(caught.exception._may_have_arrived, arrived)
+
+    def test_an_error_of_a_proxy_is_not_taken_for_an_old_server(self):
+        self.script("acquire", (0, 400, {"error": "bad request"}))
+        self.assertRaisesRegex(PawlError, "400: bad request$", self.client.mutex("k").acquire)
 
     def test_a_shared_server_is_named_without_its_login(self):
         self.client = Client(self.url.replace("//", "//ann:secret@"))

@@ -4,7 +4,7 @@ from stage import Stage
 
 from pawlock import PawlError
 
-DENIAL = 502, {"error": "the store redis does not permit it to this server"}
+DENIAL = 502, {"code": "denied", "error": "the store redis does not permit it to this server"}
 HELD = 423, {}
 
 

@@ -14,9 +14,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from ._errors import LockHeldError, PawlError, UnavailableError
+from ._errors import LockHeldError, PawlError, ServerTooOldError, UnavailableError, is_denial
 from ._handle import Handle
-from ._server import DENIED, GoneError, Server
+from ._server import API, GoneError, Server
 
 
 class Marker:
@@ -51,7 +51,8 @@ class Marker:
             with self._server.turn("resume") as turn:
                 turn.wait_for_answers(f"resume {self._lock_key!r}", timeout)
                 self._may_be_stored = True
-                self._handle = self._server.send("acquire", self._key, self._claim, timeout)["handle"]
+                body = {**self._claim, "api": API}
+                self._handle = self._server.send("acquire", self._key, body, timeout)["handle"]
         except LockHeldError as held:
             self._may_be_stored = False
             who = f" by {held.holder.label}" if held.holder and held.holder.label else ""
@@ -65,9 +66,12 @@ class Marker:
             self._claim["id"] = os.urandom(16).hex()
             raise UnavailableError(f"resume {self._lock_key!r}: the response arrived too late") from None
         except PawlError as error:
-            if isinstance(error, UnavailableError) and DENIED not in str(error):
+            if isinstance(error, UnavailableError) and not is_denial(error):
                 raise
-            self._is_possible = self._may_be_stored = False
+            self._may_be_stored = False
+            if isinstance(error, ServerTooOldError):
+                raise
+            self._is_possible = False
 
     def renew_before(
         self, renew_lock: Callable[[float], dict[str, Any]], timeout: float, native: bool = False

@@ -3,8 +3,8 @@
 import math
 
 from . import _clock
-from ._errors import PawlError
-from ._server import DENIED, Server
+from ._errors import PawlError, is_denial
+from ._server import Server
 
 
 class Rotation:
@@ -25,7 +25,7 @@ class Rotation:
 
     def may_explain(self, error: PawlError, sent: float, wait: float) -> bool:
         """Report whether to retry a request that was allowed to wait in the server for wait seconds."""
-        if DENIED not in str(error) or not self._server.reached:
+        if not is_denial(error) or not self._server.reached:
             return False
         if wait == 0:  # The server does not retry a try-lock, so only the next request shows the cause.
             return True

@@ -32,7 +32,7 @@ func (c *connection) serve(in io.Reader) {
 		cancel()
 	}
 	c.mu.Unlock()
-	c.out.send(0, why.status, encode(map[string]any{"error": why.text, "last": c.lastID}), false)
+	c.out.send(0, why.status, encode(map[string]any{"code": why.code, "error": why.text, "last": c.lastID}), false)
 	c.running.Wait()
 }
 
@@ -55,7 +55,7 @@ func (c *connection) read(in *bufio.Reader) *refusal {
 		}
 		c.lastID = m.id
 		if refused != nil {
-			c.out.send(m.id, refused.status, encode(map[string]any{"error": refused.text}), false)
+			c.out.send(m.id, refused.status, encode(map[string]any{"code": refused.code, "error": refused.text}), false)
 			continue
 		}
 		c.start(m)
@@ -92,7 +92,7 @@ func (c *connection) handle(ctx context.Context, m message) (status int, body []
 	defer func() {
 		if cause := recover(); cause != nil {
 			text := fmt.Sprintf("pawl serve panicked (%v), and the outcome of the request is unknown", cause)
-			status, body = http.StatusInternalServerError, encode(map[string]any{"error": text})
+			status, body = http.StatusInternalServerError, encode(map[string]any{"code": "failed", "error": text})
 		}
 	}()
 	r := http.Request{

@@ -30,7 +30,7 @@
 //
 // If the server is stopping, or a line has no usable ID, the server stops reading and says so:
 //
-//	0 503 {"error":"...","last":7}
+//	0 503 {"code":"stopping","error":"...","last":7}
 //
 // Requests up to the ID last still get their responses, and then the connection is closed. Later
 // requests were not carried out. If a connection ends without this line, the outcome of each

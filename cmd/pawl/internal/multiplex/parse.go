@@ -14,6 +14,7 @@ const maxLine = 1 << 20
 // A refusal is an error that the client gets as a response.
 type refusal struct {
 	status int
+	code   string // as in package serve
 	text   string
 }
 
@@ -21,10 +22,10 @@ type refusal struct {
 func (r *refusal) Error() string { return r.text }
 
 var (
-	errID        = &refusal{http.StatusBadRequest, "a line must begin with a positive ID that increases with each new request"}
-	errMalformed = &refusal{http.StatusBadRequest, "the request is malformed: send ID PATH HEADER BODY in one line"}
-	errTooLong   = &refusal{http.StatusRequestEntityTooLarge, fmt.Sprintf("the request has more than %d bytes", maxLine)}
-	errStopping  = &refusal{http.StatusServiceUnavailable, "this server is stopping: try again"}
+	errID        = &refusal{http.StatusBadRequest, "invalid", "a line must begin with a positive ID that increases with each new request"}
+	errMalformed = &refusal{http.StatusBadRequest, "invalid", "the request is malformed: send ID PATH HEADER BODY in one line"}
+	errTooLong   = &refusal{http.StatusRequestEntityTooLarge, "invalid", fmt.Sprintf("the request has more than %d bytes", maxLine)}
+	errStopping  = &refusal{http.StatusServiceUnavailable, "stopping", "this server is stopping: try again"}
 )
 
 // A message is a line from the client.

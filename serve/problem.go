@@ -1,0 +1,146 @@
+package serve
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/attempts"
+	"github.com/pawlock/pawl/internal/retry"
+)
+
+// A problem is the body of an error response.
+type problem struct {
+	Code     string `json:"code"`
+	Error    string `json:"error"`
+	Summary  string `json:"summary,omitempty"`   // Error without its advice on retrying, for a client that retries by itself
+	Starting bool   `json:"starting,omitempty"`  // the store is starting up, and will recover without intervention
+	Paused   int64  `json:"paused_ms,omitempty"` // how long its default quarantine may still last
+}
+
+// These codes say more than the status does. openapi.yaml lists all.
+const (
+	codeStopping = "stopping" // the server is stopping, and nothing was done
+	codeNotDone  = "not_done" // nothing was done, and a retry may succeed
+	codeDenied   = "denied"   // the store does not permit the request to this server
+	codeFailed   = "failed"   // the outcome is unknown
+)
+
+// codeOf returns the usual code of an error with this status.
+func codeOf(status int) string {
+	switch status {
+	case http.StatusUnauthorized:
+		return "unauthorized"
+	case http.StatusForbidden:
+		return "forbidden"
+	case http.StatusNotFound:
+		return "not_found"
+	case http.StatusConflict:
+		return "holder_changed"
+	case http.StatusGone:
+		return "lost"
+	case http.StatusLocked:
+		return "held"
+	case http.StatusNotImplemented:
+		return "unsupported"
+	}
+	if status < http.StatusInternalServerError {
+		return "invalid"
+	}
+	return codeFailed
+}
+
+func problemOf(status int, text string) problem { return problem{Code: codeOf(status), Error: text} }
+
+func failure(status int, text string) answer { return answer{status, problemOf(status, text)} }
+
+func fail(w http.ResponseWriter, status int, text string) { send(w, failure(status, text)) }
+
+// notDone returns the response to a request that had no effect, for the reason in text.
+func notDone(status int, text string) answer {
+	text += ", and nothing was done"
+	return answer{status, problem{Code: codeNotDone, Error: text + ". Try again", Summary: text}}
+}
+
+// unreadable returns the response to a request whose body could not be read or decoded.
+func unreadable(err error) answer {
+	if errors.Is(err, errIncomplete) {
+		return answer{statusOf(err), problem{Code: codeNotDone, Error: err.Error()}}
+	}
+	return failure(statusOf(err), err.Error())
+}
+
+// storeFailed converts err to an error response. The last argument is advice for the caller, which
+// is added if the operation's outcome is unknown. The response omits the text of a store error,
+// which may contain addresses and user names. That text goes to the log, and to Options.Explain.
+func (h *Handler) storeFailed(op, key string, err error, unknown string) answer {
+	what := op
+	if key != "" {
+		what = fmt.Sprintf("%s %q", op, key)
+	}
+	var field *driver.FieldError
+	switch {
+	case errors.As(err, &field):
+		return failure(http.StatusBadRequest, field.Error())
+	case errors.Is(err, errNotYours):
+		return failure(http.StatusForbidden, what+": "+err.Error())
+	case errors.Is(err, driver.ErrUnsupported):
+		return failure(http.StatusNotImplemented, fmt.Sprintf("%s: the store %s does not support that%s", what, h.traits.Name, h.cause(err)))
+	case errors.Is(err, attempts.ErrNoTurn):
+		// The limit on concurrent attempts rejected the request before it reached the store. Don't
+		// log that: if the store is failing, the attempts that did reach it are logged.
+		return notDone(http.StatusServiceUnavailable, fmt.Sprintf("%s: this server has more acquires in flight than the store %s can handle in time", what, h.traits.Name))
+	}
+	h.opts.Log.Warn("the store has failed", "op", op, "key", key, "store", h.traits.Name, "error", err)
+	store, cause := what+": the store "+h.traits.Name, h.cause(err)
+
+	failed := func(status int, text string) answer {
+		p := problem{Code: codeFailed, Error: text + ". " + unknown, Summary: text}
+		switch {
+		case unknown == notSent:
+			p.Code, p.Summary = codeNotDone, text+". The release was not sent"
+		case op == "acquire":
+			p.Summary += ": the lock may have been granted"
+		}
+		return answer{status, p}
+	}
+	refused := notDone
+	if errors.As(err, new(refusedRetry)) {
+		refused = failed
+	}
+
+	switch {
+	case errors.Is(err, fs.ErrPermission) && retry.SecondError(err) != nil: // the retry was denied, but the original request may have taken effect
+		return failed(http.StatusBadGateway, store+" closed the connection, and denied the retry"+cause)
+	case errors.Is(err, fs.ErrPermission):
+		return answer{http.StatusBadGateway, problem{Code: codeDenied, Error: store + " does not permit it to this server" + cmp.Or(cause, ", whose log says more")}}
+	case errors.Is(err, retry.ErrEnding) && errors.Is(err, driver.ErrRefused):
+		p := refused(http.StatusServiceUnavailable, store+" is starting"+cause).body.(problem)
+		p.Starting, p.Paused = true, retry.PauseLeft(err).Milliseconds()
+		return answer{http.StatusServiceUnavailable, p}
+	case errors.Is(err, driver.ErrRefused), errors.Is(err, driver.ErrClosed):
+		return refused(http.StatusServiceUnavailable, store+" is unavailable"+cause)
+	case errors.Is(err, context.DeadlineExceeded):
+		return failed(http.StatusGatewayTimeout, store+" did not answer in time"+cause)
+	}
+	return failed(http.StatusBadGateway, store+" has failed"+cause)
+}
+
+// A refusedRetry is the refusal of an attempt that follows one which may have left the claim in the store.
+type refusedRetry struct{ error }
+
+// Unwrap returns the refusal, for errors.Is.
+func (e refusedRetry) Unwrap() error { return e.error }
+
+// cause returns the text of Options.Explain for err, in parentheses, or "" if that option is not
+// set.
+func (h *Handler) cause(err error) string {
+	if h.opts.Explain == nil {
+		return ""
+	}
+	return " (" + h.opts.Explain(err) + ")"
+}
