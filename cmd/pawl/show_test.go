@@ -69,3 +69,14 @@ func TestATransactionThatKeepsALockIsNamed(t *testing.T) {
 	url += "&colour=blue"
 	expect("show k", exitConfig, `parameter "colour"`)
 }
+
+func TestShowTakesAnyLimit(t *testing.T) {
+	t.Parallel()
+	_, redisURL := startRedis(t)
+	for _, url := range []string{redisURL, fileURL(t), "sqlite://" + t.TempDir() + "/db"} {
+		ask(t, url, "acquire", "k", "--shared", "--ttl", "1h")
+		if code, _ := ask(t, url, "show", "-q", "k", "--limit", "9223372036854775807"); code != exitOK {
+			t.Errorf("%s: got exit code %d, want a held lock", url, code)
+		}
+	}
+}

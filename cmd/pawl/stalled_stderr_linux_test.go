@@ -80,6 +80,23 @@ func TestAStalledStderrDoesNotKeepTheLock(t *testing.T) {
 	}
 }
 
+func TestAStalledStderrDoesNotKeepPawlFromAStopSignal(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	status := filepath.Join(dir, "status")
+	drain := startStalled(t, fileURL(t), "run", "-v", "--ttl", "1h", "--status-file", status, "k", "-c", "echo $PPID >"+dir+"/pawl; exit 3")
+	polltest.Until(t, "the release", func() bool { return strings.Contains(strings.Join(words(t, status), ""), `"released"`) })
+
+	pawl := awaitPID(t, dir, "pawl")
+	if err := exec.Command("sh", "-c", `kill "$0"`, pawl).Run(); err != nil {
+		t.Fatal(err)
+	}
+	polltest.Until(t, "the end of pawl", func() bool { return !alive(pawl) })
+	if _, code := drain(); code != 3 {
+		t.Errorf("got exit code %d, want the command's", code)
+	}
+}
+
 func TestAcquireRenewsUntilItsStalledStderrIsRead(t *testing.T) {
 	t.Parallel()
 	url, file := fileURL(t), filepath.Join(t.TempDir(), "handle")

@@ -23,7 +23,7 @@ func Read(name string, limit int64) (string, error) {
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, limit+1))
 	if int64(len(b)) > limit {
-		return "", TooLarge(name, limit)
+		return "", tooLarge(name, limit)
 	}
 	return strings.TrimPrefix(string(b), "\ufeff"), err
 }
@@ -45,7 +45,26 @@ func KeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	return pair, nil
 }
 
-// TooLarge returns the error for a file that exceeds its size limit.
-func TooLarge(name string, limit int64) error {
+// Check rejects a device, or a file of more than limit bytes, which another library would read whole. It
+// leaves a missing file to that library.
+func Check(limit int64, names ...string) error {
+	for _, name := range names {
+		switch info, err := os.Stat(name); {
+		case err != nil, name == os.DevNull, isNull(info):
+		case info.Mode()&os.ModeDevice != 0:
+			return fmt.Errorf("%q is a device: name a file", name)
+		case info.Size() > limit:
+			return tooLarge(name, limit)
+		}
+	}
+	return nil
+}
+
+func isNull(info os.FileInfo) bool {
+	null, err := os.Stat(os.DevNull)
+	return err == nil && os.SameFile(info, null)
+}
+
+func tooLarge(name string, limit int64) error {
 	return fmt.Errorf("%q is larger than the limit of %g MiB: shorten it, or name another file", name, float64(limit)/(1<<20))
 }

@@ -3,7 +3,6 @@ package kubeconfig
 import (
 	"cmp"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
 	"slices"
@@ -11,6 +10,7 @@ import (
 
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
+	"k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/pawlock/pawl/internal/textfile"
 )
@@ -36,10 +36,8 @@ func load(file, context string) (settings, error) {
 	rules.ExplicitPath = file
 	rules.MigrationRules, rules.WarnIfAllMissing = nil, false // otherwise client-go would copy old kubeconfig files, and print warnings
 	files := strings.Join(rules.GetLoadingPrecedence(), ", ")
-	for _, name := range rules.GetLoadingPrecedence() {
-		if err := checkFile(name); err != nil {
-			return settings{}, err
-		}
+	if err := textfile.Check(maxKubeconfig, rules.GetLoadingPrecedence()...); err != nil {
+		return settings{}, err
 	}
 	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &clientcmd.ConfigOverrides{CurrentContext: context})
 	all, err := loader.RawConfig()
@@ -51,6 +49,9 @@ func load(file, context string) (settings, error) {
 	chosen := all.Contexts[context]
 	if context != "" && chosen == nil {
 		return settings{}, fmt.Errorf("there is no context %q in %s: choose one of %q with ?context=name, or another file with KUBECONFIG", context, files, contexts)
+	}
+	if err := textfile.Check(textfile.MaxPEM, filesOf(all, chosen)...); err != nil {
+		return settings{}, err
 	}
 	config, err := loader.ClientConfig()
 	inKubeconfig := chosen != nil && all.Clusters[chosen.Cluster] != nil && all.Clusters[chosen.Cluster].Server != ""
@@ -83,15 +84,16 @@ func load(file, context string) (settings, error) {
 	return s, nil
 }
 
-// checkFile rejects a device or an oversized file, which client-go would read without any limit. It
-// leaves all other checks to client-go.
-func checkFile(name string) error {
-	switch info, err := os.Stat(name); {
-	case err != nil, name == os.DevNull:
-	case info.Mode()&fs.ModeDevice != 0:
-		return fmt.Errorf("%s is a device: name a kubeconfig file", name)
-	case info.Size() > maxKubeconfig:
-		return textfile.TooLarge(name, maxKubeconfig)
+// filesOf returns the certificates, the key and the token that the context chosen names.
+func filesOf(all api.Config, chosen *api.Context) (names []string) {
+	if chosen == nil {
+		return nil
 	}
-	return nil
+	if cluster := all.Clusters[chosen.Cluster]; cluster != nil {
+		names = append(names, cluster.CertificateAuthority)
+	}
+	if user := all.AuthInfos[chosen.AuthInfo]; user != nil {
+		names = append(names, user.ClientCertificate, user.ClientKey, user.TokenFile)
+	}
+	return names
 }

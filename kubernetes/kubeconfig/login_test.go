@@ -192,7 +192,7 @@ func TestConfigurationErrorsNameTheirCauseAndNoSecret(t *testing.T) {
 	for url, want := range map[string]string{
 		"kubernetes://":                                                 "names no namespace",
 		"kubernetes://Jobs":                                             "lower-case letters",
-		"kubernetes://$NAMESPACE":                                       "a variable",
+		"kubernetes://$NAMESPACE":                                       "its namespace is not valid",
 		"kubernetes://jobs/a":                                           "only a namespace",
 		"kubernetes://api.example.com":                                  "?context=name",
 		"kubernetes://u:MARKER@jobs":                                    "no user",

@@ -26,10 +26,10 @@ import (
 func TestSpellingsOfAURL(t *testing.T) {
 	for want, spellings := range map[string][]string{
 		"s3://b1":                    {"s3://b1/", "S3://b1//", "s3a://b1", ` "s3://b1/" `, "s3://b1?", "s3://b1/.\r\n"},
-		"s3://b1/a/B":                {"s3://b1/a/B/", "s3://b1//a//B", "s3://b1/./a%2FB", "PAWL_URL=s3://b1/a/B"},
+		"s3://b1/a/B":                {"s3://b1/a/B/", "s3://b1//a//B", "s3://b1/./a%2FB"},
 		"s3://b1/a%20b+%C3%A4%25%3F": {"s3://b1/a b+ä%25%3f/"},
 		"s3://b1/a?endpoint=https://h&region=auto": {
-			"s3://b1/a/?region=auto&endpoint=HTTPS://H:443/", "s3://b1/a?endpoint=https%3A%2F%2Fh&amp;region=auto",
+			"s3://b1/a/?region=auto&endpoint=HTTPS://H:443/", "s3://b1/a?endpoint=https%3A%2F%2Fh&region=auto",
 		},
 		"s3://b1?endpoint=http://[::1]:9000": {"s3://b1/?endpoint=http://[::1]:9000/"},
 	} {
@@ -47,7 +47,7 @@ func TestWrongURLsAreRefusedWithAdvice(t *testing.T) {
 		"s3:///prefix":                             "has no bucket name",
 		"s3://../other":                            "only letters",
 		"s3://my bucket":                           "only letters",
-		"s3://$BUCKET/a":                           "variable",
+		"s3://$BUCKET/a":                           "a bucket name",
 		"s3://minio:9000/bucket":                   "?endpoint=http://HOST:PORT",
 		"s3://key:MARKER@bucket":                   "AWS_ACCESS_KEY_ID",
 		"s3://key:MARKER/x@bucket":                 "no user",

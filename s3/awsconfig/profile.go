@@ -27,6 +27,9 @@ const fetchTime = time.Minute
 
 // load reads the settings of the AWS tools.
 func load(ctx context.Context, u *storeurl.URL) (cfg aws.Config, err error) {
+	if err := limitFiles(ctx, u.Get("profile")); err != nil {
+		return cfg, err
+	}
 	own := new(process)
 	fips140.WithoutEnforcement(func() { // the SDK uses SHA-1 to name the cache file of an SSO login
 		cfg, err = config.LoadDefaultConfig(ctx, config.WithRegion(u.Get("region")), config.WithDefaultRegion(defaultRegion), config.WithSharedConfigProfile(u.Get("profile")),

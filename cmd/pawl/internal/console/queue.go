@@ -35,12 +35,8 @@ func (q *Queue) Print(print func()) {
 	}
 }
 
-// Flush waits until all messages have been printed, however long that takes.
-func (q *Queue) Flush() {
-	if q != nil {
-		<-q.add(func() {})
-	}
-}
+// Flushed returns a channel that is closed when all messages so far have been printed.
+func (q *Queue) Flushed() <-chan struct{} { return q.add(func() {}) }
 
 func (q *Queue) add(print func()) (printed <-chan struct{}) {
 	m := message{print, make(chan struct{})}

@@ -22,7 +22,7 @@ func TestAStalledReaderDelaysEachMessageBrieflyAndLosesNone(t *testing.T) {
 			t.Errorf("got %v for three messages, want 3s", took)
 		}
 
-		q.Flush()
+		<-q.Flushed()
 		if want := []int{0, 1, 2}; !slices.Equal(got, want) {
 			t.Errorf("got the messages %v, want %v", got, want)
 		}

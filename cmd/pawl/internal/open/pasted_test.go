@@ -3,6 +3,7 @@ package open_test
 import (
 	"database/sql"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -98,6 +99,48 @@ func TestLargeFilesAreRefused(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "4 MiB") {
 			t.Errorf("%s: got %v, want the limit", raw, err)
 		}
+	}
+}
+
+func TestLargeFilesOfCloudLibrariesAreRefused(t *testing.T) {
+	dir := t.TempDir()
+	save := func(name, text string) string {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return filepath.Join(dir, name)
+	}
+	refused := func(t *testing.T, raw, want string) {
+		u, err := open.Parse(raw)
+		if err == nil {
+			_, err = u.Open()
+		}
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", raw, err, want)
+		}
+	}
+	large := save("large", strings.Repeat("\n", textfile.MaxPEM+1))
+	refused(t, "postgres://127.0.0.1:1/d?sslmode=verify-full&sslrootcert=/dev/zero", "is a device")
+
+	const s3 = "s3://locks?endpoint=http://127.0.0.1:1&region=us-east-1"
+	t.Setenv("AWS_ACCESS_KEY_ID", "test")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	for _, variable := range []string{"AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CA_BUNDLE", "AWS_WEB_IDENTITY_TOKEN_FILE"} {
+		t.Run(variable, func(t *testing.T) {
+			t.Setenv(variable, large)
+			refused(t, s3, "4 MiB")
+		})
+	}
+	t.Setenv("AWS_CONFIG_FILE", save("config", "[default]\nca_bundle = "+large))
+	refused(t, s3, "4 MiB")
+
+	const kubeconfig = `{"current-context": "t", "contexts": [{"name": "t", "context": {"cluster": "t", "user": "t"}}],
+		"clusters": [{"name": "t", "cluster": {"server": "https://127.0.0.1:1" %s}}], "users": [{"name": "t", "user": {%s}}]}`
+	for i, files := range [][2]string{
+		{`, "certificate-authority": "large"`, ""}, {"", `"tokenFile": "large"`}, {"", `"client-certificate": "large"`}, {"", `"client-key": "large"`},
+	} {
+		refused(t, "kubernetes://jobs?kubeconfig="+save(fmt.Sprint("kubeconfig", i), fmt.Sprintf(kubeconfig, files[0], files[1])), "4 MiB")
 	}
 }
 

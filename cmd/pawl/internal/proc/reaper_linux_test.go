@@ -1,9 +1,11 @@
 package proc_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -57,4 +59,30 @@ func TestTheOrphanOfAnEarlierChildIsNoPartOfTheTree(t *testing.T) {
 		t.Errorf("got the processes %v, want none", left)
 	}
 	polltest.Until(t, "an empty tree", tree.Empty)
+}
+
+func TestWaitingForALeftoverReadsNoFiles(t *testing.T) {
+	startEarlierChild(t, "exec sleep 1000")
+	tree := start(t, false, "sleep 1000 & exit 0")
+	tree.Exit()
+	reads := func() (n int) {
+		text, _ := os.ReadFile("/proc/self/io")
+		_, count, _ := strings.Cut(string(text), "syscr:")
+		if _, err := fmt.Sscan(count, &n); err != nil {
+			t.Fatal(err)
+		}
+		return n
+	}
+
+	const looks = 500
+	before := reads()
+	for range looks {
+		if tree.Empty() {
+			t.Fatal("got an empty tree, want the leftover")
+		}
+	}
+	if got := reads() - before; got >= looks {
+		t.Errorf("got %d reads for %d looks, want one list of the processes", got, looks)
+	}
+	tree.Stop(syscall.SIGTERM, nil)
 }

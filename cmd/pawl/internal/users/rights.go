@@ -75,7 +75,10 @@ func split(text string) (words []string, err error) {
 		if text = strings.TrimSpace(text); text == "" || text[0] == '#' {
 			return words, nil
 		}
-		word := text[:strings.IndexFunc(text+" ", unicode.IsSpace)]
+		word := text
+		if end := strings.IndexFunc(text, unicode.IsSpace); end >= 0 {
+			word = text[:end]
+		}
 		size := len(word)
 		if quoted, err := strconv.QuotedPrefix(text); err == nil && text[0] == '"' {
 			word, _ = strconv.Unquote(quoted)

@@ -62,3 +62,10 @@ func FuzzRights(f *testing.F) {
 		}
 	})
 }
+
+func TestALongLineIsNotCopiedForEachWord(t *testing.T) {
+	line := strings.Repeat("tenant/ ", 10000)
+	if got := testing.AllocsPerRun(1, func() { _, _ = split(line) }); got > 100 {
+		t.Errorf("got %v allocations for 10,000 prefixes, want only those of the result", got)
+	}
+}

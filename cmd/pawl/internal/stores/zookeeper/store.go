@@ -15,7 +15,7 @@ import (
 // Store returns the ZooKeeper entry for the CLI's list of stores.
 func Store() doctor.Store {
 	return doctor.Store{
-		Opener: zookeeper.Opener(), Checks: checks(), Run: examine, ProbeEach: doctor.Members, Greeting: "srvr\r\n",
+		Opener: zookeeper.Opener(), Checks: checks(), Run: examine, ProbeEach: doctor.Members, Greeting: "srvr\r\n", RefIsPath: true,
 		Denials: map[string]string{"zk: not authenticated": ""},
 	}
 }

@@ -1,0 +1,62 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/who"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
+)
+
+func alsoFlags(n int, name string) (flags []string) {
+	for i := range n {
+		flags = append(flags, fmt.Sprint("--also=", name, i))
+	}
+	return flags
+}
+
+func TestTheMostLocksFitIntoTheEnvironment(t *testing.T) {
+	t.Parallel()
+	_, url := startRedis(t)
+	also := strings.Join(alsoFlags(maxLocks-1, "shard-"), " ")
+	script := `set -e; pawl run k --ttl 1h ` + also + ` -- true; vars=$(pawl acquire k --ttl 1h --export ` + also + `); eval "$vars"; pawl release k`
+	if run := startBash(t, url, script, t.TempDir()); run.wait() != 0 {
+		t.Errorf("got %s, want that run, --export and release carry all locks", run.stderr)
+	}
+}
+
+func TestTooManyLocksAreRefusedBeforeAnyIsTaken(t *testing.T) {
+	t.Parallel()
+	const nowhere = "redis://127.0.0.1:1"
+	for want, also := range map[string][]string{"limit of 256": alsoFlags(maxLocks, "k"), "limit is 127 KiB": alsoFlags(20, strings.Repeat("<", 1000))} {
+		for _, command := range [][]string{{"acquire", "k"}, {"run", "k", "-c", "true"}} {
+			if run := startPawl(t, nowhere, append(command, also...)...); run.wait().ExitStatus() != exitUsage || !strings.Contains(run.stderr.String(), want) {
+				t.Errorf("%s: got %.200s, want a usage error with %q", command, run.stderr, want)
+			}
+		}
+	}
+}
+
+func TestHandleSizeIsAnUpperBound(t *testing.T) {
+	t.Parallel()
+	var servers []string
+	for range 3 {
+		servers = append(servers, testserver.StartRedis(t, testserver.RedisOptions{}).Addr)
+	}
+	const key = "<ü /\"&\">"
+	for _, url := range []string{fileURL(t), "redlock://" + strings.Join(servers, ",") + "?quarantine=off", etcdURL(t), zooKeeperURL(t)} {
+		s, err := (&program{urls: []string{url}, err: io.Discard}).openStore()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		_, out := ask(t, url, "acquire", key, "--wait", "2m")
+		want := handleSize(s, key, who.Self("", ""))
+		if got := len(regexp.MustCompile(`pawl1\.\S+`).FindString(out)); got == 0 || got >= want {
+			t.Errorf("%s: got a handle of %d bytes, want less than %d", url, got, want)
+		}
+	}
+}
