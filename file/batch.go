@@ -10,6 +10,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/backlog"
+	"github.com/pawlock/pawl/internal/rule"
 )
 
 // maxBatch is the most requests in one write. It limits how long the record stays locked.
@@ -30,7 +31,7 @@ type keyGroup struct {
 // A request is one operation that changes a key's holders or waiters.
 type request struct {
 	acquires string // the ID of the claim, if this is an Acquire
-	op       func(*line, *backlog.Edit, driver.Instant) error
+	op       func(*line, *backlog.Edit, rule.Instant) error
 	err      error // the request's result; valid once done is closed
 	done     chan struct{}
 }
@@ -68,7 +69,7 @@ func (b *backend) write(ctx context.Context, key string, c *keyGroup, first *req
 	// from when it sent its request. If a request could join after the clock was read, its claim
 	// would expire in the record earlier than the holder expects.
 	fill := func() { batch = c.fill(batch) }
-	found, failed := b.update(ctx, key, acquires, fill, func(l *line, now driver.Instant) (granted bool) {
+	found, failed := b.update(ctx, key, acquires, fill, func(l *line, now rule.Instant) (granted bool) {
 		edit = c.waiters.Edit(&l.Line, l.backlogs, now)
 		backlog.Sort(&l.Line, batch, func(r *request) string { return r.acquires })
 		for _, r := range batch {

@@ -3,7 +3,7 @@ package file
 import (
 	"time"
 
-	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/rule"
 )
 
 // unknownBoot stands in for the boot ID on systems that have none. There, a reboot is detected only
@@ -21,7 +21,7 @@ type clock struct {
 
 // at returns the current time for a record whose latest header is h. It also reports whether h was
 // written during the current boot.
-func (c clock) at(h header) (now driver.Instant, same bool, err error) {
+func (c clock) at(h header) (now rule.Instant, same bool, err error) {
 	since, err := c.since()
 	if err != nil {
 		return now, false, err
@@ -36,5 +36,5 @@ func (c clock) at(h header) (now driver.Instant, same bool, err error) {
 			since = h.clock
 		}
 	}
-	return driver.Instant{Clock: since, Wall: c.wall()}, same, nil
+	return rule.Instant{Clock: since, Wall: c.wall()}, same, nil
 }

@@ -8,10 +8,11 @@ import (
 	"unicode/utf8"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/rule"
 )
 
 func sampleLine() *line {
-	claim := func(id string, held bool, token uint64) driver.Entry {
+	claim := func(id string, held bool, token uint64) rule.Entry {
 		c := driver.Claim{
 			Key: "a/b <&> \u2028 \x00", ID: id, Label: "host:1", Weight: 1, Capacity: 3,
 			TTL: 10 * time.Second, Queue: !held,
@@ -20,13 +21,13 @@ func sampleLine() *line {
 			c.Block = 2
 			c.Grant = driver.Grant{Token: token, Block: 2, Holder: id}
 		}
-		return driver.Entry{Claim: c, Held: held, Kept: held, Expires: 20 * time.Second, Since: time.Second}
+		return rule.Entry{Claim: c, Held: held, Kept: held, Expires: 20 * time.Second, Since: time.Second}
 	}
 	at := time.Date(2030, 1, 2, 3, 4, 5, 678, time.UTC)
-	return &line{presence: map[string]string{"b/0123.2": "alive-1"}, Line: driver.Line{
+	return &line{presence: map[string]string{"b/0123.2": "alive-1"}, Line: rule.Line{
 		Last: 1 << 60, LastID: "a/0123.1",
-		Entries: []driver.Entry{claim("a/0123.1", true, 1<<60-1), claim("b/0123.2", false, 0)},
-		Notices: []driver.LeftNotice{{ID: "x", Notice: driver.Notice{Force: true, By: "ops", Why: "“stuck”", At: at}, Expires: time.Hour}},
+		Entries: []rule.Entry{claim("a/0123.1", true, 1<<60-1), claim("b/0123.2", false, 0)},
+		Notices: []rule.LeftNotice{{ID: "x", Notice: driver.Notice{Force: true, By: "ops", Why: "“stuck”", At: at}, Expires: time.Hour}},
 	}}
 }
 

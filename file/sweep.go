@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/flock"
+	"github.com/pawlock/pawl/internal/rule"
 )
 
 // A sweep removes the records that have no claims and have not been modified for as long as the
@@ -101,7 +101,7 @@ func (b *backend) unused(path, key string) (*recordFile, *line) {
 	return nil, nil
 }
 
-func empty(l *line, now driver.Instant) bool {
+func empty(l *line, now rule.Instant) bool {
 	l.Expire(now)
 	return len(l.Entries) == 0 && len(l.Notices) == 0
 }

@@ -20,14 +20,14 @@ import (
 
 // nodes returns n nodes, each with its own store, and the facts that their probes report. The caller
 // may modify the facts.
-func nodes(n int) ([]quorum.Node, []quorum.Facts) {
-	nodes, facts := make([]quorum.Node, n), make([]quorum.Facts, n)
+func nodes(n int) ([]quorum.Node, []driver.Facts) {
+	nodes, facts := make([]quorum.Node, n), make([]driver.Facts, n)
 	for i := range nodes {
 		facts[i].Server = fmt.Sprintf("run%d", i)
 		nodes[i] = quorum.Node{
 			Name:    string(rune('a' + i)),
 			Backend: memory.New(nil),
-			Probe:   func(context.Context, string) (quorum.Facts, error) { return facts[i], nil },
+			Probe:   func(context.Context, string) (driver.Facts, error) { return facts[i], nil },
 		}
 	}
 	return nodes, facts
@@ -38,7 +38,7 @@ func TestNewRejectsAnInvalidQuorum(t *testing.T) {
 		name  string
 		nodes int
 		opts  quorum.Options
-		spoil func([]quorum.Node, []quorum.Facts)
+		spoil func([]quorum.Node, []driver.Facts)
 		want  string // text that the error must contain; empty if New must succeed
 	}{
 		{"sound", 3, quorum.Options{}, nil, ""},
@@ -46,13 +46,13 @@ func TestNewRejectsAnInvalidQuorum(t *testing.T) {
 		{"one", 1, quorum.Options{}, nil, "fewer than 3"},
 		{"two", 2, quorum.Options{}, nil, "fewer than 3"},
 		{"even", 4, quorum.Options{}, nil, "use 3 or 5"},
-		{"no name", 3, quorum.Options{}, func(n []quorum.Node, _ []quorum.Facts) { n[1].Name = "" }, "without a name"},
-		{"a name twice", 3, quorum.Options{}, func(n []quorum.Node, _ []quorum.Facts) { n[1].Name = n[0].Name }, "twice"},
-		{"no backend", 3, quorum.Options{}, func(n []quorum.Node, _ []quorum.Facts) { n[2].Backend = nil }, "no backend"},
-		{"a server twice", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[1].Server = f[2].Server }, "same server"},
-		{"a replica", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[1].Replica = true }, "include b, which is not usable as a quorum node: it is a replica"},
-		{"a cluster", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[0].Cluster = true }, "cluster"},
-		{"another configuration", 3, quorum.Options{}, func(_ []quorum.Node, f []quorum.Facts) { f[0].Config = "0" }, "different nodes or a different MaxTTL"},
+		{"no name", 3, quorum.Options{}, func(n []quorum.Node, _ []driver.Facts) { n[1].Name = "" }, "without a name"},
+		{"a name twice", 3, quorum.Options{}, func(n []quorum.Node, _ []driver.Facts) { n[1].Name = n[0].Name }, "twice"},
+		{"no backend", 3, quorum.Options{}, func(n []quorum.Node, _ []driver.Facts) { n[2].Backend = nil }, "no backend"},
+		{"a server twice", 3, quorum.Options{}, func(_ []quorum.Node, f []driver.Facts) { f[1].Server = f[2].Server }, "same server"},
+		{"a replica", 3, quorum.Options{}, func(_ []quorum.Node, f []driver.Facts) { f[1].Replica = true }, "include b, which is not usable as a quorum node: it is a replica"},
+		{"a cluster", 3, quorum.Options{}, func(_ []quorum.Node, f []driver.Facts) { f[0].Cluster = true }, "cluster"},
+		{"another configuration", 3, quorum.Options{}, func(_ []quorum.Node, f []driver.Facts) { f[0].Config = "0" }, "different nodes or a different MaxTTL"},
 		{"a TTL too long for a node", 3, quorum.Options{MaxTTL: 1000 * 24 * time.Hour}, nil, "allows at most"},
 		{"a negative MaxSkew", 3, quorum.Options{MaxSkew: -1}, nil, "must be positive"},
 		{"a TTL too short", 3, quorum.Options{MaxTTL: time.Microsecond}, nil, "require at least"},
@@ -83,9 +83,9 @@ func TestTheConfigurationIsTheNodesAndTheLongestTTL(t *testing.T) {
 	config := func(n []quorum.Node, o *quorum.Options) string {
 		config := make(chan string, 1)
 		n = slices.Clone(n)
-		n[0].Probe = func(_ context.Context, c string) (quorum.Facts, error) {
+		n[0].Probe = func(_ context.Context, c string) (driver.Facts, error) {
 			config <- c
-			return quorum.Facts{}, nil
+			return driver.Facts{}, nil
 		}
 		b, err := quorum.New(n, o)
 		if err != nil {
@@ -114,15 +114,15 @@ func TestANodeIsProbedWhenItComesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, f := nodes(3)
 		up := false
-		n[2].Probe = func(context.Context, string) (quorum.Facts, error) {
+		n[2].Probe = func(context.Context, string) (driver.Facts, error) {
 			if !up {
-				return quorum.Facts{}, errDead
+				return driver.Facts{}, errDead
 			}
 			return f[2], nil
 		}
-		n[1].Probe = func(ctx context.Context, _ string) (quorum.Facts, error) {
+		n[1].Probe = func(ctx context.Context, _ string) (driver.Facts, error) {
 			<-ctx.Done() // frozen
-			return quorum.Facts{}, ctx.Err()
+			return driver.Facts{}, ctx.Err()
 		}
 		var b *quorum.Backend
 		var err error
@@ -154,7 +154,7 @@ func TestANodeThatIsUsedIsProbedAgain(t *testing.T) {
 		n, f := nodes(3)
 		var probes atomic.Int32
 		for i := range n {
-			n[i].Probe = func(context.Context, string) (quorum.Facts, error) {
+			n[i].Probe = func(context.Context, string) (driver.Facts, error) {
 				probes.Add(1)
 				time.Sleep(100 * ms)
 				return f[i], nil

@@ -32,12 +32,12 @@ func TestARejoinProbesAndReseedsAsAnAcquireDoes(t *testing.T) {
 		for i := range n {
 			n[i].Backend = refusesRejoins{n[i].Backend, &rejoins}
 		}
-		var facts atomic.Pointer[quorum.Facts]
-		n[0].Probe = func(context.Context, string) (quorum.Facts, error) {
+		var facts atomic.Pointer[driver.Facts]
+		n[0].Probe = func(context.Context, string) (driver.Facts, error) {
 			if f := facts.Load(); f != nil {
 				return *f, nil
 			}
-			return quorum.Facts{}, errAway
+			return driver.Facts{}, errAway
 		}
 		n[0].Reseed = func(context.Context) error {
 			reseeds.Add(1)
@@ -53,7 +53,7 @@ func TestARejoinProbesAndReseedsAsAnAcquireDoes(t *testing.T) {
 		for want, replica := range []bool{true, false} {
 			time.Sleep(ttl / 3)
 			reseeds.Store(0)
-			facts.Store(&quorum.Facts{Replica: replica})
+			facts.Store(&driver.Facts{Replica: replica})
 			claim = p.renew(claim)
 			synctest.Wait()
 			if got := int(rejoins.Load()); got != want {
@@ -77,9 +77,9 @@ func TestARejoinThatWasNotSentDoesNotDelayTheNewsOfALoss(t *testing.T) {
 			if awayAtStart {
 				c.servers[0].set(away)
 			}
-			n[0].Probe = func(ctx context.Context, _ string) (quorum.Facts, error) {
+			n[0].Probe = func(ctx context.Context, _ string) (driver.Facts, error) {
 				_, err := n[0].Backend.Inspect(ctx, "k", driver.Query{Limit: 1, AllowStale: true})
-				return quorum.Facts{}, err
+				return driver.Facts{}, err
 			}
 			b, err := quorum.New(n, nil)
 			if err != nil {

@@ -3,6 +3,7 @@ package record
 import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/backlog"
+	"github.com/pawlock/pawl/internal/rule"
 )
 
 // An op is what a change does to its claim.
@@ -15,7 +16,7 @@ const (
 	revokeOp
 )
 
-// A change is one operation to apply to a key's [driver.Line].
+// A change is one operation to apply to a key's [rule.Line].
 type change struct {
 	op     op
 	claim  driver.Claim  // for revokeOp, only Key and ID are set
@@ -55,7 +56,7 @@ type format struct {
 // effect is to extend the expiry of waiters in the backlog. The caller must ensure that no stored
 // claim expires between now.earliest and now.earliest+now.slack: see [snapshot.estimate].
 //
-// Only the methods of [driver.Line] grant or end a claim. A [backlog.Edit] calls those methods,
+// Only the methods of [rule.Line] grant or end a claim. A [backlog.Edit] calls those methods,
 // and otherwise only moves waiters: from memory into the stored queue or, unless inOrder is set,
 // to its head.
 func decide(stored *line, waiters *backlog.Waiters, changes []*change, now storeTime, f format, inOrder bool) decision {
@@ -64,7 +65,7 @@ func decide(stored *line, waiters *backlog.Waiters, changes []*change, now store
 	before := l.clone()
 	// Count TTLs from the latest possible store time, so that a claim lasts for its whole TTL even if
 	// the store's clock is ahead of now.earliest.
-	latest := driver.Instant{Clock: earliest.Clock + now.slack, Wall: earliest.Wall.Add(now.slack)}
+	latest := rule.Instant{Clock: earliest.Clock + now.slack, Wall: earliest.Wall.Add(now.slack)}
 	if f.relativeTimes {
 		// New tokens are derived from latest.Wall, and must not run ahead of the store's clock. If the
 		// record is deleted, tokens restart from that clock, and must still exceed the earlier ones.
@@ -97,7 +98,7 @@ func inQueueOrder(l *line, changes []*change) []int {
 	return order
 }
 
-func (ch *change) apply(l *line, edit *backlog.Edit, now driver.Instant, maxSize int) (driver.Grant, error) {
+func (ch *change) apply(l *line, edit *backlog.Edit, now rule.Instant, maxSize int) (driver.Grant, error) {
 	c := ch.claim
 	switch ch.op {
 	case renewOp:
@@ -121,7 +122,7 @@ func (ch *change) apply(l *line, edit *backlog.Edit, now driver.Instant, maxSize
 }
 
 // refusal returns the error for an Acquire of c that can't be granted, without modifying l.
-func (l *line) refusal(c driver.Claim, now driver.Instant) error {
+func (l *line) refusal(c driver.Claim, now rule.Instant) error {
 	_, c.Queue = l.place(c.ID)
 	_, err := l.clone().Acquire(c, now)
 	return err

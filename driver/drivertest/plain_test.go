@@ -11,11 +11,12 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/driver/drivertest"
+	"github.com/pawlock/pawl/internal/rule"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 )
 
-// A plain backend is the simplest one that passes the suite: a driver.Line for each key, a mutex, and
+// A plain backend is the simplest one that passes the suite: a rule.Line for each key, a mutex, and
 // a channel that wakes the waiters. The mutants add their bugs to it.
 type plain struct {
 	*lines
@@ -26,31 +27,31 @@ type plain struct {
 type lines struct {
 	mu      sync.Mutex // never held while waiting
 	epoch   time.Time
-	byKey   map[string]*driver.Line // guarded by mu
-	changed chan struct{}           // closed and replaced when a key may have become available; guarded by mu
+	byKey   map[string]*rule.Line // guarded by mu
+	changed chan struct{}         // closed and replaced when a key may have become available; guarded by mu
 }
 
 // flaws are the bugs that a plain backend can have. The zero value has none.
 type flaws struct {
-	around  func(op string, l *driver.Line, c *driver.Claim, now *driver.Instant, do func() (*driver.Grant, *error))
+	around  func(op string, l *rule.Line, c *driver.Claim, now *rule.Instant, do func() (*driver.Grant, *error))
 	traits  func(driver.Traits) driver.Traits
-	key     func(string) string                                  // changes a key before it is stored
-	prefix  func(key, prefix string) bool                        // replaces strings.HasPrefix in List
-	silent  func(op string, l *driver.Line, c driver.Claim) bool // if it returns true, the operation wakes no waiters
-	invalid bool                                                 // claims are not validated
-	late    func(*driver.Line, driver.Claim) bool                // if it returns true, a request is accepted after its deadline
-	deaf    bool                                                 // Wait does not check the key before it sleeps
-	torn    bool                                                 // a call's read and write are not atomic
-	waiting bool                                                 // List also yields waiters
-	shallow bool                                                 // Inspect does not count the waiters beyond its limit
+	key     func(string) string                                // changes a key before it is stored
+	prefix  func(key, prefix string) bool                      // replaces strings.HasPrefix in List
+	silent  func(op string, l *rule.Line, c driver.Claim) bool // if it returns true, the operation wakes no waiters
+	invalid bool                                               // claims are not validated
+	late    func(*rule.Line, driver.Claim) bool                // if it returns true, a request is accepted after its deadline
+	deaf    bool                                               // Wait does not check the key before it sleeps
+	torn    bool                                               // a call's read and write are not atomic
+	waiting bool                                               // List also yields waiters
+	shallow bool                                               // Inspect does not count the waiters beyond its limit
 }
 
 func newLines() *lines {
-	return &lines{epoch: time.Now(), byKey: make(map[string]*driver.Line), changed: make(chan struct{})}
+	return &lines{epoch: time.Now(), byKey: make(map[string]*rule.Line), changed: make(chan struct{})}
 }
 
 // do runs f on the line of c.Key, and wakes the waiters.
-func (p plain) do(op string, c driver.Claim, f func(*driver.Line, driver.Claim, driver.Instant) (driver.Grant, error)) (driver.Grant, error) {
+func (p plain) do(op string, c driver.Claim, f func(*rule.Line, driver.Claim, rule.Instant) (driver.Grant, error)) (driver.Grant, error) {
 	key := c.Key
 	if p.flaws.key != nil {
 		key = p.flaws.key(key)
@@ -59,19 +60,19 @@ func (p plain) do(op string, c driver.Claim, f func(*driver.Line, driver.Claim, 
 	defer p.mu.Unlock()
 	l := p.byKey[key]
 	if l == nil {
-		l = new(driver.Line)
+		l = new(rule.Line)
 		p.byKey[key] = l
 	}
 	if p.flaws.torn {
 		read := *l
-		read.Entries = append([]driver.Entry(nil), l.Entries...)
+		read.Entries = append([]rule.Entry(nil), l.Entries...)
 		p.mu.Unlock()
 		time.Sleep(time.Microsecond)
 		p.mu.Lock()
 		*l = read
 	}
 	wall := time.Now()
-	now := driver.Instant{Clock: wall.Sub(p.epoch), Wall: wall}
+	now := rule.Instant{Clock: wall.Sub(p.epoch), Wall: wall}
 	silent := p.flaws.silent != nil && p.flaws.silent(op, l, c)
 	var (
 		g   driver.Grant
@@ -96,7 +97,7 @@ func (p plain) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error
 	if err := c.Validate(p.Traits()); err != nil && !p.flaws.invalid {
 		return driver.Grant{}, err
 	}
-	return p.do("acquire", c, func(l *driver.Line, c driver.Claim, now driver.Instant) (driver.Grant, error) {
+	return p.do("acquire", c, func(l *rule.Line, c driver.Claim, now rule.Instant) (driver.Grant, error) {
 		if ctx.Err() != nil && (p.flaws.late == nil || !p.flaws.late(l, c)) {
 			return driver.Grant{}, fmt.Errorf("%w: late", driver.ErrRefused)
 		}
@@ -108,7 +109,7 @@ func (p plain) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) er
 	for first := true; ; first = false {
 		ready, left := false, time.Hour
 		var changed chan struct{}
-		p.do("wait", c, func(l *driver.Line, c driver.Claim, now driver.Instant) (driver.Grant, error) {
+		p.do("wait", c, func(l *rule.Line, c driver.Claim, now rule.Instant) (driver.Grant, error) {
 			ready, changed = l.Ready(c, now), p.changed
 			if next, ok := l.NextExpiry(); ok {
 				left = next - now.Clock
@@ -131,25 +132,25 @@ func (p plain) Wait(ctx context.Context, c driver.Claim, _ *driver.HeldError) er
 }
 
 func (p plain) Renew(_ context.Context, c driver.Claim) (driver.Grant, error) {
-	return p.do("renew", c, (*driver.Line).Renew)
+	return p.do("renew", c, (*rule.Line).Renew)
 }
 
 func (p plain) Release(_ context.Context, c driver.Claim) error {
-	_, err := p.do("release", c, func(l *driver.Line, c driver.Claim, now driver.Instant) (driver.Grant, error) {
+	_, err := p.do("release", c, func(l *rule.Line, c driver.Claim, now rule.Instant) (driver.Grant, error) {
 		return driver.Grant{}, l.Release(c, now)
 	})
 	return err
 }
 
 func (p plain) Revoke(_ context.Context, key, id string, n driver.Notice) error {
-	_, err := p.do("revoke", driver.Claim{Key: key, ID: id}, func(l *driver.Line, c driver.Claim, now driver.Instant) (driver.Grant, error) {
+	_, err := p.do("revoke", driver.Claim{Key: key, ID: id}, func(l *rule.Line, c driver.Claim, now rule.Instant) (driver.Grant, error) {
 		return driver.Grant{}, l.Revoke(c.ID, n, now)
 	})
 	return err
 }
 
 func (p plain) Inspect(_ context.Context, key string, q driver.Query) (st driver.State, _ error) {
-	p.do("inspect", driver.Claim{Key: key}, func(l *driver.Line, _ driver.Claim, now driver.Instant) (driver.Grant, error) {
+	p.do("inspect", driver.Claim{Key: key}, func(l *rule.Line, _ driver.Claim, now rule.Instant) (driver.Grant, error) {
 		st = l.Inspect(q.Limit, now)
 		return driver.Grant{}, nil
 	})

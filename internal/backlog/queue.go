@@ -6,22 +6,23 @@ import (
 	"slices"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/rule"
 )
 
-// A Queue lets a share pass the waiters of a [driver.Line] that it does not delay.
+// A Queue lets a share pass the waiters of a [rule.Line] that it does not delay.
 //
 // A Line grants only its first waiter. If the waiters are in different processes, each needs a
 // round trip after the one before it, and the queue never empties while shares arrive faster.
 //
 // A Queue only reorders waiters. The Line still checks each claim against the holders.
 type Queue struct {
-	Line    *driver.Line
+	Line    *rule.Line
 	Notes   []Note // from the same record as Line
 	InOrder bool   // no share may pass a waiter
 }
 
-// Acquire is like [driver.Line.Acquire], but also grants a share that delays no waiter ahead of it.
-func (q Queue) Acquire(c driver.Claim, now driver.Instant) (driver.Grant, error) {
+// Acquire is like [rule.Line.Acquire], but also grants a share that delays no waiter ahead of it.
+func (q Queue) Acquire(c driver.Claim, now rule.Instant) (driver.Grant, error) {
 	l := q.Line
 	if c.Exclusive() || l.Ready(c, now) || !q.mayPass(c) {
 		return l.Acquire(c, now)
@@ -32,15 +33,15 @@ func (q Queue) Acquire(c driver.Claim, now driver.Instant) (driver.Grant, error)
 	if g, err := l.Acquire(queued, now); !errors.Is(err, driver.ErrHeld) {
 		return g, err
 	}
-	head := slices.IndexFunc(l.Entries, func(e driver.Entry) bool { return !e.Held })
-	i := slices.IndexFunc(l.Entries, func(e driver.Entry) bool { return e.Claim.ID == c.ID })
+	head := slices.IndexFunc(l.Entries, func(e rule.Entry) bool { return !e.Held })
+	i := slices.IndexFunc(l.Entries, func(e rule.Entry) bool { return e.Claim.ID == c.ID })
 	entry := l.Entries[i]
 	l.Entries = slices.Insert(slices.Delete(l.Entries, i, i+1), head, entry)
 	return l.Acquire(c, now)
 }
 
 // Ready reports whether c already holds the key, or no other claim would block an Acquire of c.
-func (q Queue) Ready(c driver.Claim, now driver.Instant) bool {
+func (q Queue) Ready(c driver.Claim, now rule.Instant) bool {
 	return q.Line.Ready(c, now) || q.mayPass(c)
 }
 
@@ -73,7 +74,7 @@ type room struct {
 	capacity int // the smallest capacity among the claims that take has added
 }
 
-func roomBesideHolders(l *driver.Line) room {
+func roomBesideHolders(l *rule.Line) room {
 	r := room{capacity: driver.Unlimited}
 	for i := range l.Entries {
 		if e := &l.Entries[i]; e.Held {
@@ -91,7 +92,7 @@ func (r *room) take(c *driver.Claim) bool {
 }
 
 // waiting yields the claims of l's waiters, in order of arrival.
-func waiting(l *driver.Line) iter.Seq[*driver.Claim] {
+func waiting(l *rule.Line) iter.Seq[*driver.Claim] {
 	return func(yield func(*driver.Claim) bool) {
 		for i := range l.Entries {
 			if e := &l.Entries[i]; !e.Held && !yield(&e.Claim) {

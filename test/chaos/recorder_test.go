@@ -12,8 +12,8 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/driver/history"
 	"github.com/pawlock/pawl/fence"
+	"github.com/pawlock/pawl/internal/history"
 )
 
 // A recorder records what the clients of a round observed. It also acts as the resource that they

@@ -13,7 +13,7 @@ import (
 
 	library "github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/driver/history"
+	"github.com/pawlock/pawl/internal/history"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/redis/goredis"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/driver/history"
+	"github.com/pawlock/pawl/internal/history"
 	"github.com/pawlock/pawl/test/partitions/journal"
 )
 

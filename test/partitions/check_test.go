@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pawlock/pawl/driver/history"
+	"github.com/pawlock/pawl/internal/history"
 	"github.com/pawlock/pawl/test/partitions/journal"
 )
 

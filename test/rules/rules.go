@@ -84,6 +84,7 @@ func floorsHold(r *repository, report func(string, int, string)) {
 			to := top(dir)
 			switch {
 			case from == to:
+			case f.dir == "driver/drivertest" && to == "internal": // the suite is no part of the contract
 			case from == "driver":
 				report(f.path, line, "driver imports "+p+": it is the ground and stands on the standard library alone")
 			case (path.Dir(f.dir) == "internal/testkit" || f.dir == "redis/internal/redistest") && to == ".": // these test kits run the core on a backend

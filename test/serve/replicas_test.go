@@ -21,7 +21,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/driver/history"
+	"github.com/pawlock/pawl/internal/history"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	pawlredis "github.com/pawlock/pawl/redis/goredis"
 	"github.com/pawlock/pawl/serve"

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
-	"github.com/pawlock/pawl/driver/history"
+	"github.com/pawlock/pawl/internal/history"
 	"github.com/pawlock/pawl/internal/testkit/recipetest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/record"

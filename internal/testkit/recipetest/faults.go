@@ -12,7 +12,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/driver/history"
+	"github.com/pawlock/pawl/internal/history"
 )
 
 // Faults injects random faults into a real store for the duration d, one at a time, with random pauses

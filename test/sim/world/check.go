@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/driver/history"
+	"github.com/pawlock/pawl/internal/history"
 )
 
 // The properties that each world is checked for.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/ballot"
+	"github.com/pawlock/pawl/internal/rule"
 	"github.com/pawlock/pawl/test/sim"
 )
 
@@ -96,12 +97,12 @@ func (n *node) keep()    { n.Snapshot() }
 func (n *node) forget()  { n.Forget() }
 func (n *node) restart() { n.Restart() }
 
-// A single is the store of a standalone server, such as one Redis. It applies the rules of driver.Line
+// A single is the store of a standalone server, such as one Redis. It applies the rules of rule.Line
 // on a clock that may jump. In a failover, its snapshot represents the replica's state.
 type single struct {
-	driver.Line
+	rule.Line
 	epoch     time.Time
-	snapshot  driver.Line
+	snapshot  rule.Line
 	recreates bool
 }
 
@@ -109,8 +110,8 @@ func newSingle(w *World) store {
 	return &single{epoch: w.start.Add(-time.Hour), recreates: w.cfg.Mutant.RenewRecreates}
 }
 
-func (s *single) instant(now time.Time) driver.Instant {
-	return driver.Instant{Clock: now.Sub(s.epoch), Wall: now}
+func (s *single) instant(now time.Time) rule.Instant {
+	return rule.Instant{Clock: now.Sub(s.epoch), Wall: now}
 }
 
 func (s *single) acquire(c driver.Claim, notAfter, now time.Time) (driver.Grant, error) {
@@ -123,7 +124,7 @@ func (s *single) acquire(c driver.Claim, notAfter, now time.Time) (driver.Grant,
 func (s *single) renew(c driver.Claim, now time.Time) (driver.Grant, error) {
 	g, err := s.Renew(c, s.instant(now))
 	if s.recreates && errors.Is(err, driver.ErrLost) && len(s.holders(now)) == 0 {
-		s.Entries = append(s.Entries, driver.Entry{Claim: c, Held: true, Expires: s.instant(now).Clock + c.TTL})
+		s.Entries = append(s.Entries, rule.Entry{Claim: c, Held: true, Expires: s.instant(now).Clock + c.TTL})
 		return c.Grant, nil
 	}
 	return g, err
@@ -143,7 +144,7 @@ func (s *single) keep() {
 	s.snapshot.Entries = slices.Clone(s.Entries)
 }
 
-func (s *single) forget() { s.snapshot = driver.Line{} }
+func (s *single) forget() { s.snapshot = rule.Line{} }
 
 func (s *single) restart() {
 	s.Line = s.snapshot

@@ -26,7 +26,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pawlock/pawl/driver/history"
+	"github.com/pawlock/pawl/internal/history"
 	"github.com/pawlock/pawl/test/sim"
 )
 

@@ -1,4 +1,4 @@
-// The granting rule of driver/line.go and internal/backlog/queue.go, for one key.
+// The granting rule of internal/rule/line.go and internal/backlog/queue.go, for one key.
 import type { Cancellation } from "../cancellation.js";
 import { clearTimeout, setTimeout } from "../timers.js";
 import { storeTime } from "./clock.js";

@@ -11,6 +11,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
+	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -33,7 +34,7 @@ func examine(t *testing.T, url string, change ...func(*doctor.Options)) *doctor.
 		}
 		targets = append(targets, target)
 	}
-	target, err := storeurl.Join(targets)
+	target, err := urlparse.Join(targets)
 	if err != nil {
 		t.Fatal(err)
 	}

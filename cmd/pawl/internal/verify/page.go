@@ -10,7 +10,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/markup"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/driver/history"
+	"github.com/pawlock/pawl/internal/history"
 )
 
 //go:embed page.css

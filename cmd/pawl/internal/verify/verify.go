@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/driver/history"
+	"github.com/pawlock/pawl/internal/history"
 )
 
 // Prefix is the prefix of every key that a run uses. A run reads and writes no other keys.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/driver/history"
+	"github.com/pawlock/pawl/internal/history"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"

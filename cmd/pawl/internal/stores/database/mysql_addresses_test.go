@@ -14,6 +14,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
+	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -26,10 +27,10 @@ func expect(t *testing.T, want []doctor.Status, addresses ...string) (last docto
 	if err != nil {
 		t.Fatal(err)
 	}
-	lookup := func(context.Context, storeurl.Host) (list []storeurl.Host) {
+	lookup := func(context.Context, urlparse.Host) (list []urlparse.Host) {
 		for _, address := range addresses {
 			at := netip.MustParseAddrPort(address)
-			list = append(list, storeurl.Host{Name: at.Addr().String(), Port: int(at.Port())})
+			list = append(list, urlparse.Host{Name: at.Addr().String(), Port: int(at.Port())})
 		}
 		return list
 	}

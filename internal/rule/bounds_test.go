@@ -1,4 +1,4 @@
-package driver_test
+package rule_test
 
 import (
 	"errors"
@@ -7,16 +7,17 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/rule"
 )
 
 // holding returns a new line, and the claim id that holds it.
-func holding(t *testing.T, id string, now driver.Instant) (*driver.Line, driver.Claim) {
+func holding(t *testing.T, id string, now rule.Instant) (*rule.Line, driver.Claim) {
 	t.Helper()
-	l := new(driver.Line)
+	l := new(rule.Line)
 	return l, take(t, l, id, now)
 }
 
-func take(t *testing.T, l *driver.Line, id string, now driver.Instant) driver.Claim {
+func take(t *testing.T, l *rule.Line, id string, now rule.Instant) driver.Claim {
 	t.Helper()
 	c := driver.Claim{Key: "k", ID: id, Weight: 1, Capacity: driver.Unlimited, TTL: time.Minute}
 	g, err := l.Acquire(c, now)
@@ -28,13 +29,13 @@ func take(t *testing.T, l *driver.Line, id string, now driver.Instant) driver.Cl
 }
 
 func TestNoticesAreRememberedForAWhile(t *testing.T) {
-	now := driver.Instant{Wall: time.Unix(1e9, 0)}
+	now := rule.Instant{Wall: time.Unix(1e9, 0)}
 	l, c := holding(t, "a", now)
 	if err := l.Revoke("a", driver.Notice{Force: true, By: "op", Why: "w"}, now); err != nil {
 		t.Fatalf("Revoke: %v", err)
 	}
 	reason := func(after time.Duration) string {
-		_, err := l.Renew(c, driver.Instant{Clock: after, Wall: now.Wall.Add(after)})
+		_, err := l.Renew(c, rule.Instant{Clock: after, Wall: now.Wall.Add(after)})
 		var lost *driver.LostError
 		if !errors.As(err, &lost) {
 			t.Fatalf("Renew: got %v, want a *LostError", err)
@@ -53,8 +54,8 @@ func TestNoticesAreRememberedForAWhile(t *testing.T) {
 }
 
 func TestNoticesAreBounded(t *testing.T) {
-	now := driver.Instant{Wall: time.Unix(1e9, 0)}
-	l := new(driver.Line)
+	now := rule.Instant{Wall: time.Unix(1e9, 0)}
+	l := new(rule.Line)
 	const many = 3 * driver.MaxNotices
 	for i := range many {
 		id := fmt.Sprint(i)
@@ -77,10 +78,10 @@ func TestNoticesAreBounded(t *testing.T) {
 }
 
 func TestTokensFollowTheClockAndNeverGoBack(t *testing.T) {
-	l := new(driver.Line)
+	l := new(rule.Line)
 	var last uint64
 	for i, at := range []int64{1_000_000, 2_000_000, 1_500_000, 10, -5_000_000, 3_000_000} {
-		now := driver.Instant{Wall: time.UnixMicro(at)}
+		now := rule.Instant{Wall: time.UnixMicro(at)}
 		c := take(t, l, fmt.Sprint(i), now)
 		want := last + 1
 		if at > 0 {
@@ -95,7 +96,7 @@ func TestTokensFollowTheClockAndNeverGoBack(t *testing.T) {
 
 // Tokens stay below 2^53, because Lua and many JSON parsers store numbers as floats.
 func TestTokensEndBeforeTheyBecomeInexact(t *testing.T) {
-	now := driver.Instant{Wall: time.Unix(1e9, 0)}
+	now := rule.Instant{Wall: time.Unix(1e9, 0)}
 	l, c := holding(t, "a", now)
 	c.Floor = 1<<53 - driver.MaxBlock
 	if _, err := l.Renew(c, now); err != nil {
@@ -114,7 +115,7 @@ func TestTokensEndBeforeTheyBecomeInexact(t *testing.T) {
 }
 
 func TestTheLargestKeepDoesNotOverflow(t *testing.T) {
-	now := driver.Instant{Clock: time.Hour, Wall: time.Unix(1e9, 0)}
+	now := rule.Instant{Clock: time.Hour, Wall: time.Unix(1e9, 0)}
 	l, c := holding(t, "a", now)
 	c.Keep = 1<<63 - 1
 	if err := l.Release(c, now); err != nil {

@@ -1,4 +1,4 @@
-package driver_test
+package rule_test
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/rule"
 )
 
 // FuzzLineKeepsTheOneRule applies any sequence of operations to a Line and to a model of it, and
@@ -24,7 +25,7 @@ func FuzzLineKeepsTheOneRule(f *testing.F) {
 		f.Add(ops)
 	}
 	f.Fuzz(func(t *testing.T, ops []byte) {
-		g := &game{T: t, model: newModel(), now: driver.Instant{Wall: time.Unix(1e9, 0)}}
+		g := &game{T: t, model: newModel(), now: rule.Instant{Wall: time.Unix(1e9, 0)}}
 		for len(ops) >= 4 {
 			g.step(ops[0], ops[1], ops[2], ops[3])
 			ops = ops[4:]
@@ -40,9 +41,9 @@ var recipes = []struct{ weight, capacity int }{
 
 type game struct {
 	*testing.T
-	line  driver.Line
+	line  rule.Line
 	model *model
-	now   driver.Instant
+	now   rule.Instant
 	turns [5]int // the number in each client's current claim ID
 }
 
@@ -222,8 +223,8 @@ func (g *game) sound(holding []string) {
 
 // pawl serve takes the rest of a period from the age.
 func TestAnAgeCountsFromTheGrant(t *testing.T) {
-	var l driver.Line
-	at := func(d time.Duration) driver.Instant { return driver.Instant{Clock: time.Hour + d} }
+	var l rule.Line
+	at := func(d time.Duration) rule.Instant { return rule.Instant{Clock: time.Hour + d} }
 	a := driver.Claim{Key: "k", ID: "a", Weight: 1, Capacity: 1, TTL: time.Hour, Queue: true}
 	b := a
 	b.ID = "b"
@@ -237,21 +238,21 @@ func TestAnAgeCountsFromTheGrant(t *testing.T) {
 }
 
 func TestALateRenewalDoesNotUndoADetach(t *testing.T) {
-	var l driver.Line
+	var l rule.Line
 	old := driver.Claim{Key: "k", ID: "a", Weight: 1, Capacity: 1, TTL: time.Hour, Local: true}
-	old.Grant, _ = l.Acquire(old, driver.Instant{})
+	old.Grant, _ = l.Acquire(old, rule.Instant{})
 	detached := old
 	detached.Persist, detached.Local = true, false
-	l.Renew(detached, driver.Instant{})
-	l.Renew(old, driver.Instant{})
+	l.Renew(detached, rule.Instant{})
+	l.Renew(old, rule.Instant{})
 	if got := l.Entries[0].Claim; !got.Persist || got.Local {
 		t.Errorf("got Persist %v and Local %v, want true and false", got.Persist, got.Local)
 	}
 }
 
 func TestALineWithoutACounterRaisesAnOldProposal(t *testing.T) {
-	var l driver.Line
-	now := driver.Instant{Wall: time.Unix(1e9, 0)}
+	var l rule.Line
+	now := rule.Instant{Wall: time.Unix(1e9, 0)}
 	hourBehind := uint64(now.Wall.Add(-time.Hour).UnixMicro())
 	g, _ := l.Acquire(driver.Claim{Key: "k", ID: "a", Weight: 1, Capacity: 1, TTL: time.Hour, Floor: hourBehind}, now)
 	if want := uint64(now.Wall.Add(-time.Second).UnixMicro()); g.Token != want {

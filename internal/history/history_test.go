@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/driver/history"
+	"github.com/pawlock/pawl/internal/history"
 )
 
 // A script builds a history for a test. Its times are in milliseconds.

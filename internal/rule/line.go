@@ -1,4 +1,5 @@
-package driver
+// Package rule is the Go implementation of the one rule of package driver.
+package rule
 
 import (
 	"cmp"
@@ -6,10 +7,12 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/pawlock/pawl/driver"
 )
 
-// A Line holds the holders and waiters of one key, and implements the granting rule from the
-// package comment. It is a pure data structure, without a clock, a lock or I/O. Packages memory,
+// A Line holds the holders and waiters of one key, and implements the granting rule of
+// package driver. It is a pure data structure, without a clock, a lock or I/O. Packages memory,
 // file and record keep one for each key. The Redis backend's scripts are tested against it.
 //
 // Entries are in order of arrival. An entry that waits blocks those behind it, so nobody
@@ -23,7 +26,7 @@ type Line struct {
 
 // An Entry is a claim in a [Line].
 type Entry struct {
-	Claim   Claim         // the claim as last requested; its Grant field is set once it is granted
+	Claim   driver.Claim  // the claim as last requested; its Grant field is set once it is granted
 	Held    bool          // true for a holder, false for a waiter
 	Kept    bool          // released with a Keep: the key stays locked until Expires
 	Expires time.Duration // when the claim expires, on the same clock as [Instant].Clock
@@ -31,10 +34,10 @@ type Entry struct {
 	Foreign bool          // another program's lock. It has no token, and if it has no TTL, Inspect shows it as never expiring
 }
 
-// A LeftNotice is a stored [Notice], to be delivered to the holder of the claim ID.
+// A LeftNotice is a stored [driver.Notice], to be delivered to the holder of the claim ID.
 type LeftNotice struct {
 	ID      string
-	Notice  Notice
+	Notice  driver.Notice
 	Expires time.Duration
 }
 
@@ -44,28 +47,17 @@ type Instant struct {
 	Wall  time.Time     // used for tokens and for display
 }
 
-// A Line keeps at most MaxNotices notices, each for Linger, or for the claim's TTL if that is
-// longer.
-const (
-	MaxNotices = 16
-	Linger     = time.Hour
-)
-
-// MaxToken is the greatest token that any store grants. Lua and JSON store numbers as 64-bit
-// floats, which represent all integers up to this value exactly.
-const MaxToken = 1<<53 - 1
-
 // Acquire grants c if the claims ahead of it leave enough capacity. See [Backend.Acquire].
-func (l *Line) Acquire(c Claim, now Instant) (Grant, error) {
+func (l *Line) Acquire(c driver.Claim, now Instant) (driver.Grant, error) {
 	l.Expire(now)
 	i := l.find(c.ID)
 	inLine := i >= 0
 
 	switch {
 	case inLine && l.Entries[i].Kept: // it was released, and only keeps the key locked
-		return Grant{}, l.lost(c.ID)
+		return driver.Grant{}, l.lost(c.ID)
 	case inLine && l.Entries[i].Foreign: // another program's lock has the same ID
-		return Grant{}, l.lost(c.ID)
+		return driver.Grant{}, l.lost(c.ID)
 	case inLine && l.Entries[i].Held: // already granted, as in a retry after a lost response
 		e := &l.Entries[i]
 		if c.Downgrade && c.Units() < e.Claim.Units() {
@@ -73,11 +65,11 @@ func (l *Line) Acquire(c Claim, now Instant) (Grant, error) {
 		}
 		return l.restart(e, c, now), nil
 	case c.Downgrade: // only a holder can downgrade
-		return Grant{}, l.lost(c.ID)
+		return driver.Grant{}, l.lost(c.ID)
 	case !inLine && l.ended(c.ID): // a late duplicate must not lock the key again
-		return Grant{}, l.lost(c.ID)
-	case l.Last > MaxToken-MaxBlock:
-		return Grant{}, fmt.Errorf("%w: the key has run out of fencing tokens", ErrRefused)
+		return driver.Grant{}, l.lost(c.ID)
+	case l.Last > driver.MaxToken-driver.MaxBlock:
+		return driver.Grant{}, fmt.Errorf("%w: the key has run out of fencing tokens", driver.ErrRefused)
 	}
 
 	// A new claim joins the end of the line. A waiter keeps its place, and its TTL restarts.
@@ -86,7 +78,7 @@ func (l *Line) Acquire(c Claim, now Instant) (Grant, error) {
 		i = len(l.Entries) - 1
 	}
 	e := &l.Entries[i]
-	c.Grant = Grant{} // ignore the caller's value: nothing has been granted yet
+	c.Grant = driver.Grant{} // ignore the caller's value: nothing has been granted yet
 	e.Claim = c
 	e.Expires = now.Clock + c.TTL
 
@@ -100,11 +92,11 @@ func (l *Line) Acquire(c Claim, now Instant) (Grant, error) {
 		held.Place = 0
 		l.Entries = slices.Delete(l.Entries, i, i+1)
 	}
-	return Grant{}, held
+	return driver.Grant{}, held
 }
 
 // Ready reports whether c already holds the key, or no other claim would block an Acquire of c.
-func (l *Line) Ready(c Claim, now Instant) bool {
+func (l *Line) Ready(c driver.Claim, now Instant) bool {
 	l.Expire(now)
 	if i := l.find(c.ID); i >= 0 {
 		return l.Entries[i].Held || l.room(i)
@@ -116,11 +108,11 @@ func (l *Line) Ready(c Claim, now Instant) bool {
 }
 
 // Renew restarts the TTL of a granted claim. See [Backend.Renew].
-func (l *Line) Renew(c Claim, now Instant) (Grant, error) {
+func (l *Line) Renew(c driver.Claim, now Instant) (driver.Grant, error) {
 	l.Expire(now)
 	i := l.find(c.ID)
 	if i < 0 {
-		return Grant{}, l.lost(c.ID)
+		return driver.Grant{}, l.lost(c.ID)
 	}
 
 	e := &l.Entries[i]
@@ -129,7 +121,7 @@ func (l *Line) Renew(c Claim, now Instant) (Grant, error) {
 		e.Kept,                               // it was released, and only keeps the key locked for its Keep
 		e.Foreign,                            // another program's lock has the same ID
 		e.Claim.Grant.Token != c.Grant.Token: // the entry is another grant with the same ID
-		return Grant{}, l.lost(c.ID)
+		return driver.Grant{}, l.lost(c.ID)
 	}
 
 	l.Last = max(l.Last, c.Floor)
@@ -137,7 +129,7 @@ func (l *Line) Renew(c Claim, now Instant) (Grant, error) {
 }
 
 // Release withdraws a claim. See [Backend.Release].
-func (l *Line) Release(c Claim, now Instant) error {
+func (l *Line) Release(c driver.Claim, now Instant) error {
 	l.Expire(now)
 	hasToken := c.Grant.Token != 0
 	i := l.find(c.ID)
@@ -167,7 +159,7 @@ func (l *Line) Release(c Claim, now Instant) error {
 
 // Revoke leaves a notice for the holder whose claim ID is id, and ends its claim if n.Force is set.
 // See [Backend.Revoke].
-func (l *Line) Revoke(id string, n Notice, now Instant) error {
+func (l *Line) Revoke(id string, n driver.Notice, now Instant) error {
 	l.Expire(now)
 	i := l.find(id)
 	if i < 0 || !l.Entries[i].Held {
@@ -175,10 +167,10 @@ func (l *Line) Revoke(id string, n Notice, now Instant) error {
 	}
 	n.At = now.Wall
 	l.Notices = slices.DeleteFunc(l.Notices, func(n LeftNotice) bool { return n.ID == id })
-	if len(l.Notices) >= MaxNotices {
-		l.Notices = slices.Delete(l.Notices, 0, len(l.Notices)-MaxNotices+1)
+	if len(l.Notices) >= driver.MaxNotices {
+		l.Notices = slices.Delete(l.Notices, 0, len(l.Notices)-driver.MaxNotices+1)
 	}
-	l.Notices = append(l.Notices, LeftNotice{ID: id, Notice: n, Expires: now.Clock + max(Linger, l.Entries[i].Claim.TTL)})
+	l.Notices = append(l.Notices, LeftNotice{ID: id, Notice: n, Expires: now.Clock + max(driver.Linger, l.Entries[i].Claim.TTL)})
 	if n.Force {
 		l.Entries = slices.Delete(l.Entries, i, i+1)
 	}
@@ -186,9 +178,9 @@ func (l *Line) Revoke(id string, n Notice, now Instant) error {
 }
 
 // Inspect returns the holders and the waiters. See [Backend.Inspect].
-func (l *Line) Inspect(limit int, now Instant) State {
+func (l *Line) Inspect(limit int, now Instant) driver.State {
 	l.Expire(now)
-	s := State{Last: l.Last}
+	s := driver.State{Last: l.Last}
 	for _, held := range []bool{true, false} {
 		for i := range l.Entries {
 			e := &l.Entries[i]
@@ -254,7 +246,7 @@ func (l *Line) grant(e *Entry, now Instant) {
 
 	e.Held = true
 	e.Since = now.Clock
-	e.Claim.Grant = Grant{Token: token, Block: block, Holder: e.Claim.ID}
+	e.Claim.Grant = driver.Grant{Token: token, Block: block, Holder: e.Claim.ID}
 	e.Claim.Grant = l.answer(e, now)
 }
 
@@ -279,7 +271,7 @@ func (l *Line) nextToken(proposed uint64, wall time.Time) uint64 {
 func micros(t time.Time) uint64 { return uint64(max(0, t.UnixMicro())) }
 
 // restart sets e to expire c.TTL from now, and returns its grant.
-func (l *Line) restart(e *Entry, c Claim, now Instant) Grant {
+func (l *Line) restart(e *Entry, c driver.Claim, now Instant) driver.Grant {
 	e.Claim.TTL = c.TTL
 	e.Expires = now.Clock + c.TTL
 
@@ -295,7 +287,7 @@ func (l *Line) restart(e *Entry, c Claim, now Instant) Grant {
 }
 
 // answer returns the grant of e with the current TTL, time and notice.
-func (l *Line) answer(e *Entry, now Instant) Grant {
+func (l *Line) answer(e *Entry, now Instant) driver.Grant {
 	g := e.Claim.Grant
 	g.TTL = e.Claim.TTL
 	g.Now = now.Wall
@@ -304,8 +296,8 @@ func (l *Line) answer(e *Entry, now Instant) Grant {
 }
 
 // held returns the error for entry i, which has no room.
-func (l *Line) held(i int, now Instant) *HeldError {
-	h := &HeldError{Last: l.Last, Now: now.Wall, Left: -1}
+func (l *Line) held(i int, now Instant) *driver.HeldError {
+	h := &driver.HeldError{Last: l.Last, Now: now.Wall, Left: -1}
 	var blocker *Entry // the holder that expires last: until then there may be no room
 	for j := range l.Entries {
 		e := &l.Entries[j]
@@ -328,8 +320,8 @@ func (l *Line) held(i int, now Instant) *HeldError {
 	return h
 }
 
-func (e *Entry) holder(now Instant) Holder {
-	h := Holder{Claim: e.Claim, Held: e.Held, Done: e.Kept, Foreign: e.Foreign, Left: e.Expires - now.Clock, Age: now.Clock - e.Since}
+func (e *Entry) holder(now Instant) driver.Holder {
+	h := driver.Holder{Claim: e.Claim, Held: e.Held, Done: e.Kept, Foreign: e.Foreign, Left: e.Expires - now.Clock, Age: now.Clock - e.Since}
 	if e.Foreign {
 		h.Age = -1 // unknown
 		if e.Claim.TTL == 0 {
@@ -348,21 +340,21 @@ func (l *Line) ended(id string) bool {
 }
 
 // lost returns the error that explains why the claim with this ID does not hold the key.
-func (l *Line) lost(id string) *LostError {
+func (l *Line) lost(id string) *driver.LostError {
 	if n := l.notice(id); n != nil && n.Force {
-		return &LostError{Reason: Forced, Notice: n}
+		return &driver.LostError{Reason: driver.Forced, Notice: n}
 	}
 	for i := range l.Entries {
 		e := &l.Entries[i]
 		anotherHolder := e.Held && e.Claim.ID != id
 		if anotherHolder && e.Claim.Exclusive() {
-			return &LostError{Reason: Stolen}
+			return &driver.LostError{Reason: driver.Stolen}
 		}
 	}
-	return &LostError{Reason: Expired}
+	return &driver.LostError{Reason: driver.Expired}
 }
 
-func (l *Line) notice(id string) *Notice {
+func (l *Line) notice(id string) *driver.Notice {
 	for i := range l.Notices {
 		if l.Notices[i].ID == id {
 			n := l.Notices[i].Notice
