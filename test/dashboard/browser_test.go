@@ -237,7 +237,9 @@ func (p *tab) until(condition string) {
 	p.t.Helper()
 	ctx, stop := context.WithTimeout(p.ctx, 2*time.Minute) // shorter than the tab's timeout, so that a failure can still print the page
 	defer stop()
-	if _, err := chromedp.Run(ctx, chromedp.Poll[bool]("!!("+condition+")", chromedp.WithPollingTimeout(0))); err != nil {
+	// Just after a navigation, chromedp.Poll may still address the previous document, and fail.
+	wait := "(async () => { while (!(" + condition + ")) await new Promise(requestAnimationFrame); return true })()"
+	if _, err := chromedp.Run(ctx, chromedp.Evaluate[bool](wait, chromedp.EvalAwaitPromise)); err != nil {
 		p.t.Fatalf("%s: %v. The page says:\n%s", condition, err, p.get("document.body.innerText"))
 	}
 }
