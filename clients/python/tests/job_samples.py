@@ -54,7 +54,7 @@ class Sample(unittest.TestCase):
 
 
 class OnceOfThePage(Sample):
-    code, key = ONCE, "salaries"
+    code, key = ONCE, "report"
 
     def test_a_second_run_is_skipped(self):
         self.run_sample(self.code)
