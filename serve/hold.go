@@ -28,9 +28,11 @@ type renewed struct {
 }
 
 type gone struct {
-	problem
-	Reason string  `json:"reason"`
-	Notice *notice `json:"notice"`
+	Code    string  `json:"code"`
+	Error   string  `json:"error"`
+	Summary string  `json:"summary,omitempty"` // as in a problem
+	Reason  string  `json:"reason"`
+	Notice  *notice `json:"notice"`
 
 	Repeated bool `json:"repeated,omitempty"` // this server received the same release before, and that earlier request may have released the lock
 }
@@ -189,7 +191,7 @@ func (h *Handler) lost(op string, c driver.Claim, err error, advice string) answ
 }
 
 func goneOf(op string, c driver.Claim, err error, advice string) gone {
-	g := gone{problem: problemOf(http.StatusGone, fmt.Sprintf("%s %q: %v. %s", op, c.Key, err, advice)), Reason: driver.Expired}
+	g := gone{Code: codeOf(http.StatusGone), Error: fmt.Sprintf("%s %q: %v. %s", op, c.Key, err, advice), Reason: driver.Expired}
 	var lost *driver.LostError
 	if errors.As(err, &lost) {
 		g.Reason, g.Notice = lost.Reason, noticeOf(lost.Notice)
