@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -40,7 +39,7 @@ func redialOptions(u *storeurl.URL) []grpc.DialOption {
 	}))
 }
 
-func usesProxy(h urlparse.Host) bool {
+func usesProxy(h storeurl.Host) bool {
 	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: h.Addr()}})
 	return proxy != nil || err != nil
 }

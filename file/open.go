@@ -3,14 +3,13 @@ package file
 import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/opening"
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
 // Opener returns the opener for file:///dir URLs. On Windows it also accepts file:///C:/dir.
 func Opener() storeurl.Opener {
 	return storeurl.Opener{
-		Schemes: []urlparse.Scheme{
+		Schemes: []storeurl.Scheme{
 			{Name: "file", Local: true, Form: "file:///dir",
 				Help: "a local directory"},
 		},

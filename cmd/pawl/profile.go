@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/redis"
 	"github.com/pawlock/pawl/storeurl"
 )
@@ -50,8 +49,8 @@ const tuningParameter = `(?i)timeout|^(pool_|conn_|ssl|tls)|_conns$|` +
 // lockLocation returns u without TLS and tuning, and with its hosts and parameters in a fixed order.
 func lockLocation(u storeurl.URL) string {
 	tuning := regexp.MustCompile(tuningParameter)
-	u.Scheme, u.TLS = u.Kind().Name, urlparse.TLS{}
-	u.Hosts = slices.SortedFunc(slices.Values(u.Hosts), func(a, b urlparse.Host) int { return strings.Compare(a.String(), b.String()) })
+	u.Scheme, u.TLS = u.Kind().Name, storeurl.TLS{}
+	u.Hosts = slices.SortedFunc(slices.Values(u.Hosts), func(a, b storeurl.Host) int { return strings.Compare(a.String(), b.String()) })
 	u.Query = slices.SortedFunc(slices.Values(u.Query), func(a, b [2]string) int { return strings.Compare(a[0], b[0]) })
 	u.Query = slices.DeleteFunc(u.Query, func(q [2]string) bool { return tuning.MatchString(q[0]) })
 	if u.Get("prefix") == redis.DefaultPrefix {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -33,7 +32,7 @@ func TestCAFileKeepsTheLastGoodAuthorities(t *testing.T) {
 	a, b := authority(), authority()
 	t.Chdir(t.TempDir())
 	write(a)
-	u := &storeurl.URL{TLS: urlparse.TLS{CA: "ca.pem"}}
+	u := &storeurl.URL{TLS: storeurl.TLS{CA: "ca.pem"}}
 	config, err := u.TLS.Config()
 	must(err)
 	file := opening.NewCAFile(u)

@@ -3,11 +3,10 @@ package opening
 import (
 	"slices"
 
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
 // SeveralHosts reports whether u lists two different hosts.
 func SeveralHosts(u *storeurl.URL) bool {
-	return slices.ContainsFunc(u.Hosts, func(h urlparse.Host) bool { return h != u.Hosts[0] })
+	return slices.ContainsFunc(u.Hosts, func(h storeurl.Host) bool { return h != u.Hosts[0] })
 }

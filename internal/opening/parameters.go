@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -21,8 +20,8 @@ type Read = func(u *storeurl.URL, value string) error
 var ErrConflict = errors.New("contradicts another part of the URL: leave one out")
 
 // Certificates returns the URL parameters that name TLS files: ca, cert and key.
-func Certificates() []urlparse.Parameter {
-	return []urlparse.Parameter{
+func Certificates() []storeurl.Parameter {
+	return []storeurl.Parameter{
 		{Name: "ca", Form: "ca=file", Help: "TLS: trusted CA certificates, in PEM (default the system's)", Read: CA},
 		{Name: "cert", Form: "cert=file, key=file", Help: "TLS: the client certificate and key, in PEM", Read: Cert},
 		{Name: "key", Read: Key},
@@ -30,8 +29,8 @@ func Certificates() []urlparse.Parameter {
 }
 
 // TLS returns the parameters of [Certificates], plus the parameter insecure.
-func TLS() []urlparse.Parameter {
-	return append(Certificates(), urlparse.Parameter{Name: "insecure", Form: "insecure=true", Help: "TLS: trust any server", Read: Insecure})
+func TLS() []storeurl.Parameter {
+	return append(Certificates(), storeurl.Parameter{Name: "insecure", Form: "insecure=true", Help: "TLS: trust any server", Read: Insecure})
 }
 
 // CA is the [Read] for the path of the file with the trusted CA certificates.
@@ -60,8 +59,8 @@ func Insecure(u *storeurl.URL, value string) (err error) {
 }
 
 // Login returns the URL parameters user and password.
-func Login() []urlparse.Parameter {
-	return []urlparse.Parameter{
+func Login() []storeurl.Parameter {
+	return []storeurl.Parameter{
 		{Name: "user", Read: func(u *storeurl.URL, value string) error {
 			u.User = value
 			return nil
@@ -75,9 +74,9 @@ func Login() []urlparse.Parameter {
 
 // Names returns one URL parameter for each space-separated word in the string names. The function read
 // parses the values of all of them.
-func Names(names string, read Read) (list []urlparse.Parameter) {
+func Names(names string, read Read) (list []storeurl.Parameter) {
 	for name := range strings.FieldsSeq(names) {
-		list = append(list, urlparse.Parameter{Name: name, Read: read})
+		list = append(list, storeurl.Parameter{Name: name, Read: read})
 	}
 	return list
 }
@@ -111,8 +110,8 @@ func Choice(read Read, meanings map[string]string) Read {
 }
 
 // DurationParameter returns a parameter whose value is a positive duration.
-func DurationParameter(name, example, help string) urlparse.Parameter {
-	return urlparse.Parameter{Name: name, Form: name + "=" + example, Help: help, Read: func(u *storeurl.URL, value string) error {
+func DurationParameter(name, example, help string) storeurl.Parameter {
+	return storeurl.Parameter{Name: name, Form: name + "=" + example, Help: help, Read: func(u *storeurl.URL, value string) error {
 		d, err := time.ParseDuration(value)
 		if err != nil {
 			return fmt.Errorf("is not a duration such as %s", example)

@@ -18,7 +18,6 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/kubename"
 	"github.com/pawlock/pawl/internal/opening"
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/kubernetes"
 	"github.com/pawlock/pawl/storeurl"
 )
@@ -27,14 +26,14 @@ import (
 // plugin, if there is one, but don't contact the API server. Connect returns a [*Cluster].
 func Opener() storeurl.Opener {
 	return storeurl.Opener{
-		Schemes: []urlparse.Scheme{{Name: "kubernetes", Named: true, Form: "kubernetes://namespace",
+		Schemes: []storeurl.Scheme{{Name: "kubernetes", Named: true, Form: "kubernetes://namespace",
 			Help: "Kubernetes Leases, in kubectl's current cluster or the pod's own"}},
 		Aliases: map[string]string{"k8s": "kubernetes"},
-		Parameters: []urlparse.Parameter{
+		Parameters: []storeurl.Parameter{
 			{Name: "context", Form: "context=name", Help: "Kubernetes: the kubeconfig context (default the current one)"},
 			{Name: "kubeconfig", Form: "kubeconfig=file", Help: "Kubernetes: the kubeconfig (default KUBECONFIG, or ~/.kube/config)"},
 		},
-		Promises: func(*storeurl.URL) urlparse.Promises { return urlparse.Promises{Quorum: true} }, // Kubernetes stores its Leases in etcd, where a write needs a majority
+		Promises: func(*storeurl.URL) storeurl.Promises { return storeurl.Promises{Quorum: true} }, // Kubernetes stores its Leases in etcd, where a write needs a majority
 		Clean:    cleanURL,
 		Connect:  opening.Connect(connect),
 		Open:     openURL,

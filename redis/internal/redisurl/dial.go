@@ -12,7 +12,6 @@ import (
 
 	"github.com/pawlock/pawl/internal/neterr"
 	"github.com/pawlock/pawl/internal/opening"
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -37,7 +36,7 @@ type tlsDialer struct {
 	plain   func(ctx context.Context, network, address string) (net.Conn, error)
 	config  *tls.Config
 	ca      *opening.CAFile
-	hosts   []urlparse.Host
+	hosts   []storeurl.Host
 	timeout time.Duration
 	names   sync.Map // address -> the host name that its certificate last matched, to save a handshake
 }
@@ -55,7 +54,7 @@ func (d *tlsDialer) dial(ctx context.Context, network, address string) (net.Conn
 	}
 	c, err := d.handshake(ctx, network, address, name)
 	if wrong, ok := errors.AsType[x509.HostnameError](err); ok {
-		for _, h := range append([]urlparse.Host{{Name: own}}, d.hosts...) {
+		for _, h := range append([]storeurl.Host{{Name: own}}, d.hosts...) {
 			if wrong.Certificate.VerifyHostname(h.Name) == nil {
 				d.names.Store(address, h.Name)
 				return d.handshake(ctx, network, address, h.Name)

@@ -5,7 +5,6 @@ import (
 	"net"
 	"slices"
 
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -20,8 +19,8 @@ const (
 
 // An Address is a host of a URL, or one of several IP addresses of its name. Each may lead to another store.
 type Address struct {
-	Host urlparse.Host // as in the URL
-	At   urlparse.Host // the same, unless the name has several addresses
+	Host storeurl.Host // as in the URL
+	At   storeurl.Host // the same, unless the name has several addresses
 }
 
 // Addresses returns the addresses of all hosts of u.
@@ -33,7 +32,7 @@ func (e *Exam) Addresses(ctx context.Context, u *storeurl.URL) (all []Address) {
 	for _, h := range u.Hosts {
 		list := lookup(ctx, h)
 		if len(list) < 2 {
-			list = []urlparse.Host{h}
+			list = []storeurl.Host{h}
 		}
 		for _, at := range list {
 			all = append(all, Address{h, at})
@@ -42,7 +41,7 @@ func (e *Exam) Addresses(ctx context.Context, u *storeurl.URL) (all []Address) {
 	return all
 }
 
-func lookUp(ctx context.Context, h urlparse.Host) (list []urlparse.Host) {
+func lookUp(ctx context.Context, h storeurl.Host) (list []storeurl.Host) {
 	ctx, cancel := context.WithTimeout(ctx, 5*Patience)
 	defer cancel()
 	ips, _ := net.DefaultResolver.LookupHost(ctx, h.Name) // a client that dials the name reports the error
@@ -51,7 +50,7 @@ func lookUp(ctx context.Context, h urlparse.Host) (list []urlparse.Host) {
 		return nil // most servers on localhost listen at only one of them
 	}
 	for _, ip := range ips {
-		list = append(list, urlparse.Host{Name: ip, Port: h.Port})
+		list = append(list, storeurl.Host{Name: ip, Port: h.Port})
 	}
 	return list
 }
@@ -67,7 +66,7 @@ func (a Address) String() string {
 // Pin returns u with a as its only host. TLS still checks the name.
 func (a Address) Pin(u *storeurl.URL, kind HostKind) *storeurl.URL {
 	pinned := *u
-	pinned.Hosts = []urlparse.Host{a.Host}
+	pinned.Hosts = []storeurl.Host{a.Host}
 	if a.At != a.Host {
 		pinned.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 			if kind == Members || address == a.Host.Addr() { // the client of NATS has looked the name up already

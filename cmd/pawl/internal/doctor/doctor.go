@@ -24,7 +24,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -60,7 +59,7 @@ type Options struct {
 	StoreFlags []string // the flags that a suggested pawl command needs to select this store
 
 	// Lookup returns the addresses of a host. If it is nil, the resolver of the system does.
-	Lookup func(context.Context, urlparse.Host) []urlparse.Host
+	Lookup func(context.Context, storeurl.Host) []storeurl.Host
 }
 
 // A Report is the result of an examination.

@@ -11,7 +11,6 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -34,7 +33,7 @@ func examine(t *testing.T, url string, change ...func(*doctor.Options)) *doctor.
 		}
 		targets = append(targets, target)
 	}
-	target, err := urlparse.Join(targets)
+	target, err := storeurl.Join(targets)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -47,7 +46,7 @@ func DiagnoseConnection(ctx context.Context, u *storeurl.URL, limit time.Duratio
 
 // lookTLS tries a TLS handshake with h. It returns an error if the result contradicts the URL's
 // scheme, or the certificate is not trusted.
-func lookTLS(ctx context.Context, u *storeurl.URL, h urlparse.Host, config *tls.Config) error {
+func lookTLS(ctx context.Context, u *storeurl.URL, h storeurl.Host, config *tls.Config) error {
 	config.ServerName = h.Name
 	config.InsecureSkipVerify = config.InsecureSkipVerify || !u.Secure()
 	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", h.Addr())
@@ -75,7 +74,7 @@ const noTLS = "%s does not use TLS: write %s:// in place of %s:// and omit ?ca=,
 // misfit returns the error for a URL whose scheme asks for TLS although the server uses plaintext, or
 // the reverse. The argument format needs three verbs: for the host, the correct scheme, and the scheme
 // in the URL.
-func misfit(u *storeurl.URL, format string, h urlparse.Host) error {
+func misfit(u *storeurl.URL, format string, h storeurl.Host) error {
 	return fmt.Errorf("%w: "+format, driver.ErrUnsupported, h, otherScheme(u), u.Scheme)
 }
 
@@ -89,7 +88,7 @@ func otherScheme(u *storeurl.URL) string {
 
 // lookPlain sends h a plaintext greeting. It returns an error if the server is at its connection
 // limit, or responds although the URL expects TLS.
-func lookPlain(ctx context.Context, u *storeurl.URL, h urlparse.Host) error {
+func lookPlain(ctx context.Context, u *storeurl.URL, h storeurl.Host) error {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", h.Addr())
 	if err != nil {
 		return nil

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -94,7 +93,7 @@ func TestAnEscapedCommaIsPartOfAName(t *testing.T) {
 func TestSeveralURLsOfOneClusterAreRefused(t *testing.T) {
 	a, _ := open.Parse("etcd://u:MARKER@a/app/")
 	b, _ := open.Parse("etcd://u:MARKER@b/app/")
-	if _, err := urlparse.Join([]*storeurl.URL{a, b}); err == nil || !strings.Contains(err.Error(), "give one URL") {
+	if _, err := storeurl.Join([]*storeurl.URL{a, b}); err == nil || !strings.Contains(err.Error(), "give one URL") {
 		t.Errorf("got %v, want the advice to give one URL", err)
 	}
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/internal/opening"
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -45,9 +44,9 @@ func TestURLsAreTakenApart(t *testing.T) {
 		{"redis://:a%2Fb%40c%25@h", parts{Scheme: "redis", Hosts: []host{{"h", 6379}}, Password: "a/b@c%", HasPassword: true}, "redis://h:6379/0"},
 		{"redis://u%3Av:a:b@h", parts{Scheme: "redis", Hosts: []host{{"h", 6379}}, User: "u:v", Password: "a:b", HasPassword: true}, "redis://h:6379/0"},
 		{"rediss://h?ca=/etc/ca.pem&cert=c%40d&key=/k=&insecure=false", parts{Scheme: "rediss", Hosts: []host{{"h", 6379}},
-			TLS: urlparse.TLS{CA: "/etc/ca.pem", Cert: "c@d", Key: "/k="}}, "rediss://h:6379/0?ca=/etc/ca.pem&cert=c%40d&key=/k%3D"},
+			TLS: storeurl.TLS{CA: "/etc/ca.pem", Cert: "c@d", Key: "/k="}}, "rediss://h:6379/0?ca=/etc/ca.pem&cert=c%40d&key=/k%3D"},
 		{"rediss://:a?b@h/2?insecure=1", parts{Scheme: "rediss", Hosts: []host{{"h", 6379}}, DB: 2, Password: "a?b", HasPassword: true,
-			TLS: urlparse.TLS{Insecure: true}}, "rediss://h:6379/2?insecure=true"},
+			TLS: storeurl.TLS{Insecure: true}}, "rediss://h:6379/2?insecure=true"},
 		{"redis://h?quarantine=90s", parts{Scheme: "redis", Hosts: []host{{"h", 6379}}, Quarantine: 90 * time.Second}, "redis://h:6379/0?quarantine=1m30s"},
 		{"redis+sentinel://s1,s2:7,[::1]/mymaster", parts{Scheme: "redis+sentinel", Hosts: []host{{"s1", 26379}, {"s2", 7}, {"::1", 26379}}, Master: "mymaster"},
 			"redis+sentinel://s1:26379,s2:7,[::1]:26379/mymaster/0"},
@@ -58,11 +57,11 @@ func TestURLsAreTakenApart(t *testing.T) {
 		{"redis-sentinel://s1,s2/3#m", parts{Scheme: "redis+sentinel", Hosts: []host{{"s1", 26379}, {"s2", 26379}}, Master: "m", DB: 3}, "redis+sentinel://s1:26379,s2:26379/m/3"},
 		{"redis-sentinel://s1#m", parts{Scheme: "redis+sentinel", Hosts: []host{{"s1", 26379}}, Master: "m"}, "redis+sentinel://s1:26379/m/0"},
 		{"redis-sentinel://s1/m", parts{Scheme: "redis+sentinel", Hosts: []host{{"s1", 26379}}, Master: "m"}, "redis+sentinel://s1:26379/m/0"},
-		{"rediss+sentinel://s1?ca=/ca&sentinelMasterId=m", parts{Scheme: "rediss+sentinel", Hosts: []host{{"s1", 26379}}, Master: "m", TLS: urlparse.TLS{CA: "/ca"}},
+		{"rediss+sentinel://s1?ca=/ca&sentinelMasterId=m", parts{Scheme: "rediss+sentinel", Hosts: []host{{"s1", 26379}}, Master: "m", TLS: storeurl.TLS{CA: "/ca"}},
 			"rediss+sentinel://s1:26379/m/0?ca=/ca"},
 		{"redis+cluster://h1,h2:7", parts{Scheme: "redis+cluster", Hosts: []host{{"h1", 6379}, {"h2", 7}}}, "redis+cluster://h1:6379,h2:7"},
 		{"rediss+cluster://u:p@h1/0?insecure=true", parts{Scheme: "rediss+cluster", Hosts: []host{{"h1", 6379}}, User: "u", Password: "p", HasPassword: true,
-			TLS: urlparse.TLS{Insecure: true}}, "rediss+cluster://h1:6379?insecure=true"},
+			TLS: storeurl.TLS{Insecure: true}}, "rediss+cluster://h1:6379?insecure=true"},
 		{"redlock://u:p@h1,h2:7/1?quarantine=60s", parts{
 			Scheme: "redlock+redis", Hosts: []host{{"h1", 6379}, {"h2", 7}}, DB: 1, Quarantine: time.Minute,
 			Nodes: []parts{
@@ -71,26 +70,26 @@ func TestURLsAreTakenApart(t *testing.T) {
 			},
 		}, "redlock+redis://h1:6379,h2:7/1?quarantine=1m0s"},
 		{"redlock+rediss://h1?ca=/ca", parts{
-			Scheme: "redlock+rediss", Hosts: []host{{"h1", 6379}}, TLS: urlparse.TLS{CA: "/ca"},
-			Nodes: []parts{{Scheme: "rediss", Hosts: []host{{"h1", 6379}}, TLS: urlparse.TLS{CA: "/ca"}}},
+			Scheme: "redlock+rediss", Hosts: []host{{"h1", 6379}}, TLS: storeurl.TLS{CA: "/ca"},
+			Nodes: []parts{{Scheme: "rediss", Hosts: []host{{"h1", 6379}}, TLS: storeurl.TLS{CA: "/ca"}}},
 		}, "redlock+rediss://h1:6379/0?ca=/ca"},
 		{"zk://z1,z2:7", parts{Scheme: "zk", Hosts: []host{{"z1", 2181}, {"z2", 7}}}, "zk://z1:2181,z2:7"},
 		{"zk://u:" + pw + "@z1/a%2Fb/c%40d/?session=20s&tick=500ms", parts{Scheme: "zk", Hosts: []host{{"z1", 2181}}, Path: "/a/b/c@d",
 			User: "u", Password: pw, HasPassword: true, Session: 20 * time.Second, Tick: 500 * time.Millisecond}, "zk://z1:2181/a/b/c%40d?session=20s&tick=500ms"},
-		{"zks://[::1]:3/?ca=/ca", parts{Scheme: "zks", Hosts: []host{{"::1", 3}}, TLS: urlparse.TLS{CA: "/ca"}}, "zks://[::1]:3?ca=/ca"},
+		{"zks://[::1]:3/?ca=/ca", parts{Scheme: "zks", Hosts: []host{{"::1", 3}}, TLS: storeurl.TLS{CA: "/ca"}}, "zks://[::1]:3?ca=/ca"},
 		{"postgresql://u:" + pw + "@db/in%3Fvoices?ca=/ca", parts{Scheme: "postgres", Hosts: []host{{"db", 5432}}, Path: "in?voices",
-			User: "u", Password: pw, HasPassword: true, TLS: urlparse.TLS{CA: "/ca"}}, "postgres://db:5432/in%3Fvoices?ca=/ca"},
+			User: "u", Password: pw, HasPassword: true, TLS: storeurl.TLS{CA: "/ca"}}, "postgres://db:5432/in%3Fvoices?ca=/ca"},
 		{"postgres://db/invoices?sslmode=disable&user=u&password=p%26&search_path=a%26b", parts{Scheme: "postgres", Hosts: []host{{"db", 5432}}, Path: "invoices",
 			User: "u", Password: "p&", HasPassword: true, Settings: [][2]string{{"sslmode", "disable"}, {"search_path", "a&b"}}},
 			"postgres://db:5432/invoices?sslmode=disable&search_path=a%26b"},
 		{"nats://u:" + pw + "@n1,n2:7?replicas=3&ca=/ca&creds=/c%26", parts{Scheme: "nats", Hosts: []host{{"n1", 4222}, {"n2", 7}}, Replicas: 3, Credentials: "/c&",
-			User: "u", Password: pw, HasPassword: true, TLS: urlparse.TLS{CA: "/ca"}}, "nats://n1:4222,n2:7?ca=/ca&replicas=3&creds=/c%26"},
+			User: "u", Password: pw, HasPassword: true, TLS: storeurl.TLS{CA: "/ca"}}, "nats://n1:4222,n2:7?ca=/ca&replicas=3&creds=/c%26"},
 		{"mysql://db:7/invoices", parts{Scheme: "mysql", Hosts: []host{{"db", 7}}, Path: "invoices"}, "mysql://db:7/invoices"},
 		{"sqlite:///var/lib/a%20b.db", parts{Scheme: "sqlite", Path: "/var/lib/a b.db"}, "sqlite:///var/lib/a%20b.db"},
 		{"etcd://e1:7,e2", parts{Scheme: "etcd", Hosts: []host{{"e1", 7}, {"e2", 2379}}}, "etcd://e1:7,e2:2379"},
 		{"etcd://u:" + pw + "@e1//locks/a%3Fb%40/", parts{Scheme: "etcd", Hosts: []host{{"e1", 2379}}, Path: "/locks/a?b@/",
 			User: "u", Password: pw, HasPassword: true}, "etcd://e1:2379//locks/a%3Fb%40/"},
-		{"etcds://[::1]:3/?ca=/ca&cert=/c&key=/k", parts{Scheme: "etcds", Hosts: []host{{"::1", 3}}, TLS: urlparse.TLS{CA: "/ca", Cert: "/c", Key: "/k"}},
+		{"etcds://[::1]:3/?ca=/ca&cert=/c&key=/k", parts{Scheme: "etcds", Hosts: []host{{"::1", 3}}, TLS: storeurl.TLS{CA: "/ca", Cert: "/c", Key: "/k"}},
 			"etcds://[::1]:3?ca=/ca&cert=/c&key=/k"},
 		{"redis+unix:///run/redis.sock", parts{Scheme: "redis+unix", Path: "/run/redis.sock"}, "redis+unix:///run/redis.sock"},
 		{"unix://:p#q@/run/redis.sock?db=4", parts{Scheme: "redis+unix", Path: "/run/redis.sock", DB: 4, Password: "p#q", HasPassword: true}, "redis+unix:///run/redis.sock?db=4"},
@@ -122,7 +121,7 @@ type parts struct {
 	Hosts                                                                             []host
 	DB, Replicas                                                                      int
 	HasPassword                                                                       bool
-	TLS                                                                               urlparse.TLS
+	TLS                                                                               storeurl.TLS
 	Quarantine, Session, Tick                                                         time.Duration
 	Settings                                                                          [][2]string
 	Nodes                                                                             []parts
@@ -325,21 +324,21 @@ func TestSeveralURLsAreAQuorum(t *testing.T) {
 		}
 		return list
 	}
-	got, err := urlparse.Join(parse("redis://:a@h1", "redis://:b@h2:7", "redis://h3"))
+	got, err := storeurl.Join(parse("redis://:a@h1", "redis://:b@h2:7", "redis://h3"))
 	if err != nil || got.String() != "redlock+redis://h1:6379,h2:7,h3:6379/0" || len(got.Servers()) != 3 || got.Servers()[1].Password != "b" {
 		t.Errorf("Join of three servers: got %v, %v, want a quorum with a password for each", got, err)
 	}
-	if got, err := urlparse.Join(parse("rediss://h1?ca=/ca", "rediss://h2?ca=/ca")); err != nil || got.String() != "redlock+rediss://h1:6379,h2:6379/0?ca=/ca" {
+	if got, err := storeurl.Join(parse("rediss://h1?ca=/ca", "rediss://h2?ca=/ca")); err != nil || got.String() != "redlock+rediss://h1:6379,h2:6379/0?ca=/ca" {
 		t.Errorf("Join of two servers with TLS: got %v, %v", got, err)
 	}
-	if got, err := urlparse.Join(parse("mem://")); err != nil || got.Scheme != "mem" {
+	if got, err := storeurl.Join(parse("mem://")); err != nil || got.Scheme != "mem" {
 		t.Errorf("Join of one: got %v, %v, want that one", got, err)
 	}
 	for _, raws := range [][]string{
 		{"redis://h1", "rediss://h2"}, {"redis://h1", "redis://h2/1"}, {"redis://h1", "file:///x"}, {"file:///x", "file:///y"},
 		{"rediss://h1?ca=/a", "rediss://h2?ca=/b"}, {"redis://h1", "redlock://h2,h3"}, {"redis://h1", "redis://h2?quarantine=1m"},
 	} {
-		if got, err := urlparse.Join(parse(raws...)); err == nil {
+		if got, err := storeurl.Join(parse(raws...)); err == nil {
 			t.Errorf("Join of %q: got %v, want an error", raws, got)
 		}
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/stores/redis"
 	"github.com/pawlock/pawl/cmd/pawl/internal/stores/s3"
 	"github.com/pawlock/pawl/cmd/pawl/internal/stores/zookeeper"
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -46,12 +45,12 @@ func Parse(raw string) (*storeurl.URL, error) {
 // Stored returns a URL that any release of pawl has written, as in a handle, in a form that [Parse]
 // accepts. It reports false if raw is no URL.
 func Stored(raw string) (string, bool) {
-	u, err := urlparse.ParseStored(raw, openers()...)
+	u, err := storeurl.ParseStored(raw, openers()...)
 	if err != nil {
 		return "", false
 	}
 	if strings.HasPrefix(u.Get("endpoint"), "http://") { // certificates had no effect, and are refused today
-		u.TLS = urlparse.TLS{}
+		u.TLS = storeurl.TLS{}
 	} else if _, err := Parse(raw); err == nil {
 		return raw, true
 	}
@@ -73,7 +72,7 @@ func StoreOf(u *storeurl.URL) doctor.Store {
 
 // SecretParameter reports whether u has a password among its parameters.
 func SecretParameter(u *storeurl.URL) bool {
-	return slices.ContainsFunc(StoreOf(u).Parameters, func(p urlparse.Parameter) bool { return p.Variable != "" && u.Get(p.Name) != "" })
+	return slices.ContainsFunc(StoreOf(u).Parameters, func(p storeurl.Parameter) bool { return p.Variable != "" && u.Get(p.Name) != "" })
 }
 
 // Secrets returns the names of the environment variables that may contain a store's password.

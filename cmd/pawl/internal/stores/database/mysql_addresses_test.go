@@ -14,7 +14,6 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
-	"github.com/pawlock/pawl/internal/urlparse"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -27,10 +26,10 @@ func expect(t *testing.T, want []doctor.Status, addresses ...string) (last docto
 	if err != nil {
 		t.Fatal(err)
 	}
-	lookup := func(context.Context, urlparse.Host) (list []urlparse.Host) {
+	lookup := func(context.Context, storeurl.Host) (list []storeurl.Host) {
 		for _, address := range addresses {
 			at := netip.MustParseAddrPort(address)
-			list = append(list, urlparse.Host{Name: at.Addr().String(), Port: int(at.Port())})
+			list = append(list, storeurl.Host{Name: at.Addr().String(), Port: int(at.Port())})
 		}
 		return list
 	}

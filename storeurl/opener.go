@@ -1,12 +1,45 @@
-// Package urlparse parses store URLs, for package storeurl and the opener of each store.
+// Package storeurl opens a store from its URL, as the pawl CLI does:
+//
+//	backend, err := storeurl.Open(os.Getenv("PAWL_URL"), goredis.Opener(), etcd.Opener())
+//
+// Each store's package provides an [Opener]. Your program links only the stores whose openers it uses.
+// To set [URL].Refresh, call [Parse] and [URL.Open]. The rest of this package is for the openers, and may
+// change.
 //
 // The package has its own parser, because net/url quotes the password in its errors, and
 // truncates a password at an unescaped #. Here the user and password end at the last @ before the
 // path, and a % that does not start an escape sequence is taken literally. An error never shows a
 // part of the URL that could belong to a password.
-package urlparse
+package storeurl
 
-import "github.com/pawlock/pawl/driver"
+import (
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/pawlock/pawl/driver"
+)
+
+// Open parses url and returns its backend. If url has no password, Open reads one from the
+// environment variables in the opener's PasswordVariables, and strips trailing newlines. If your
+// password really ends in a newline, call [Parse], [URL.AddPasswords] and [URL.Open] yourself.
+//
+// If url is malformed, the error wraps [driver.ErrInvalid].
+func Open(url string, openers ...Opener) (driver.Backend, error) {
+	u, err := Parse(url, openers...)
+	if err != nil {
+		return nil, fmt.Errorf("%w: not a valid store URL: %w", driver.ErrInvalid, err)
+	}
+	u.AddPasswords(func(variable string) (string, bool) {
+		password, ok := os.LookupEnv(variable)
+		return strings.TrimRight(password, "\r\n"), ok
+	})
+	b, err := u.Open()
+	if err != nil {
+		return nil, fmt.Errorf("cannot use %s: %w", u, err)
+	}
+	return b, nil
+}
 
 // An Opener parses and opens the URLs of one kind of store. Schemes and Open are required, and
 // the other fields are optional. Errors from its functions must not quote a URL that is still

@@ -1,4 +1,4 @@
-package urlparse_test
+package storeurl_test
 
 import (
 	"crypto/tls"
@@ -8,12 +8,12 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/internal/testkit/testserver"
-	"github.com/pawlock/pawl/internal/urlparse"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 func TestANewConnectionHasTheRenewedCertificate(t *testing.T) {
 	old, renewed := testserver.NewCertificates(t), testserver.NewCertificates(t)
-	config, err := urlparse.TLS{Cert: old.ClientCert, Key: old.ClientKey, Insecure: true}.Config()
+	config, err := storeurl.TLS{Cert: old.ClientCert, Key: old.ClientKey, Insecure: true}.Config()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package urlparse
+package storeurl
 
 import (
 	"errors"
