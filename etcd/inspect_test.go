@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"context"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
 func TestInspectRequestsTheTTLsConcurrently(t *testing.T) {
@@ -34,5 +36,43 @@ func TestInspectRequestsTheTTLsConcurrently(t *testing.T) {
 	}
 	if last := state.Holders[concurrentLookups]; last.Left <= 0 {
 		t.Errorf("got %+v, want its remaining time", last)
+	}
+}
+
+func TestListRequestsTheTTLsConcurrentlyAndDelaysNoRenewal(t *testing.T) {
+	r := newRig(t)
+	var held driver.Claim
+	for i := range concurrentLookups + 1 {
+		held = r.take(r.claim(strconv.Itoa(i)))
+	}
+	var lookups atomic.Int32
+	stalled, resume := context.WithCancel(t.Context())
+	defer resume()
+	r.intercept(func(_ context.Context, req, _ any, send func() error) error {
+		if _, ok := req.(*pb.LeaseTimeToLiveRequest); ok {
+			lookups.Add(1)
+			<-stalled.Done()
+		}
+		return send()
+	})
+	listed := make(chan int, 1)
+	go func() {
+		n := 0
+		for h, err := range r.List(t.Context(), "") {
+			if err == nil && h.Left > 0 {
+				n++
+			}
+		}
+		listed <- n
+	}()
+
+	polltest.Until(t, "the limit of lookups is in flight", func() bool { return lookups.Load() >= concurrentLookups })
+	r.renewed(held)
+	if got := lookups.Load(); got != concurrentLookups {
+		t.Errorf("got %d lookups in flight, want %d", got, concurrentLookups)
+	}
+	resume()
+	if got := <-listed; got != concurrentLookups+1 {
+		t.Errorf("got %d holders with a TTL, want %d", got, concurrentLookups+1)
 	}
 }

@@ -45,6 +45,11 @@ type Node interface {
 	Scan(ctx context.Context, pattern string) iter.Seq2[string, error]
 }
 
+// ScanCount is the COUNT for each SCAN of a [Node]: how many keys the server examines, including those
+// of other programs. A listing takes one round trip for this many keys, and each occupies the server for
+// a few milliseconds.
+const ScanCount = 8192
+
 // An Evaluator runs scripts. It is a [Node] or one of its connections.
 type Evaluator interface {
 	// EvalSHA runs the script whose SHA-1 digest is sha. Each argument is a string, int, int64

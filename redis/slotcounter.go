@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/redisname"
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
@@ -68,7 +69,7 @@ func (b *backend) refusesKeys(ctx context.Context, on Evaluator, k keys, err err
 // counter returns the name of the slot counter for lock. It has the form of a fence key, so that an
 // ACL for the prefix covers it.
 func (n names) counter(lock string) string {
-	if start, end, ok := hashTag(lock); ok {
+	if start, end, ok := redisname.HashTag(lock); ok {
 		lock = lock[start:end]
 	}
 	return n.inSlot("fence:", crc16(0, lock))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/redisname"
 )
 
 // The server notifies a waiter when its turn comes. These constants control how often a waiter
@@ -41,7 +42,7 @@ func (b *backend) channel(client string, k keys) string {
 	if !b.sharded {
 		return wakeChannel + client
 	}
-	start, end, _ := hashTag(k.line)
+	start, end, _ := redisname.HashTag(k.line)
 	return wakeChannel + "{" + k.line[start:end] + "}:" + client
 }
 

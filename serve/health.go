@@ -14,7 +14,12 @@ type readiness struct {
 	mu sync.Mutex
 	at time.Time
 	ok atomic.Bool
+
+	fastest atomic.Int64 // the duration of the fastest successful check; 0 before the first
 }
+
+// roundTrip returns the time that the store needs at least to respond, or 0 if that is unknown.
+func (r *readiness) roundTrip() time.Duration { return time.Duration(r.fastest.Load()) }
 
 // probe serves /healthz and /readyz. It accepts any Host header, because load balancers connect by
 // IP address.
@@ -32,9 +37,12 @@ func (h *Handler) storeAnswers() bool {
 	if time.Since(h.ready.at) >= time.Second {
 		ctx, cancel := context.WithTimeout(h.closed, 2*time.Second)
 		defer cancel()
+		sent := time.Now()
 		_, err := h.client.Inspect(ctx, "readyz")
 		if err != nil {
 			h.opts.Log.Warn("the store is not ready", "store", h.traits.Name, "error", err)
+		} else if took, fastest := time.Since(sent), h.ready.roundTrip(); fastest == 0 || took < fastest {
+			h.ready.fastest.Store(int64(took))
 		}
 		h.ready.at = time.Now()
 		h.ready.ok.Store(err == nil)

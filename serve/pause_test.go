@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
+	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
 )
 
@@ -50,4 +51,14 @@ func TestAPauseIsInTheErrorAndInTheListing(t *testing.T) {
 	if got := want(t, 503, h, "POST", "/v1/acquire", object{"key": "k"}); got["paused_ms"] != 60_000.0 {
 		t.Errorf("got %v, want paused_ms of a minute", got)
 	}
+}
+
+func TestNotEveryPassAsksForAPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &counted{Backend: pacedStore{Backend: memory.New(nil)}}
+		viewUntil(t, newHandler(t, b, nil), time.Now().Add(8500*time.Millisecond))
+		if passes, asked := b.scans.Load(), b.looks.Load(); passes != 9 || asked != 3 {
+			t.Errorf("got %d passes and %d requests for a pause, want 9 and 3", passes, asked)
+		}
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -139,25 +140,50 @@ func TestAStoreThatIsCostlyToListGetsLongPauses(t *testing.T) {
 	}
 }
 
-// A database may allow the server only a few connections.
-func TestTheListReadsOneKeyAtATime(t *testing.T) {
+// A database may allow the server only a few connections, and a distant store takes long for each request.
+func TestTheListHasTheWaitersWithoutARequestForEachKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const locks, roundTrip = 20, 40 * time.Millisecond
+		const locks, roundTrip = 200, 40 * time.Millisecond
 		store := memory.New(nil)
 		for i := range locks {
-			c := driver.Claim{Key: strconv.Itoa(i), ID: driver.NewIdentity("holder").Next(), Weight: 1, Capacity: 1, TTL: time.Minute}
-			if _, err := store.Acquire(t.Context(), c); err != nil {
-				t.Fatal(err)
+			for _, label := range []string{"holder", "waiter"} {
+				c := driver.Claim{Key: strconv.Itoa(i), ID: driver.NewIdentity(label).Next(), Label: label, Weight: 1, Capacity: 1, TTL: time.Minute, Queue: true}
+				if _, err := store.Acquire(t.Context(), c); (err == nil) != (label == "holder") {
+					t.Fatal(label, err)
+				}
 			}
 		}
-		h := newHandler(t, &backendtest.Faulty{Backend: store, Before: func(ctx context.Context, _ backendtest.Op) error {
+		h := newHandler(t, &backendtest.Faulty{Backend: store, Before: backendtest.Sleep(roundTrip)}, nil)
+
+		began := time.Now()
+		listed := want(t, 200, h, "GET", "/v1/locks", nil)["locks"].([]any)
+		if got := time.Since(began); got != roundTrip || len(listed) != locks {
+			t.Errorf("got %d locks after %v, want %d after one round trip", len(listed), got, locks)
+		}
+		for _, lock := range listed {
+			if lock := lock.(map[string]any); lock["waiting"] != 1.0 || lock["next"] != "waiter" {
+				t.Fatalf("got %v, want its waiter", lock)
+			}
+		}
+	})
+}
+
+func TestDistanceDoesNotLengthenThePauseBetweenPasses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const roundTrip = 100 * time.Millisecond
+		var passes atomic.Int32
+		h := newHandler(t, &backendtest.Faulty{Backend: memory.New(nil), Before: func(ctx context.Context, op backendtest.Op) error {
+			if op == backendtest.List {
+				passes.Add(1)
+				return workers.Sleep(ctx, 9*roundTrip)
+			}
 			return workers.Sleep(ctx, roundTrip)
 		}}, nil)
 
-		began := time.Now()
-		want(t, 200, h, "GET", "/v1/locks", nil)
-		if got, want := time.Since(began), (1+locks)*roundTrip; got != want {
-			t.Errorf("got a list after %v, want %v: the listing, and then each key in turn", got, want)
+		viewUntil(t, h, time.Now().Add(19*time.Second))
+
+		if got := passes.Load(); got != 10 {
+			t.Errorf("got %d passes in 19s, want 10: each takes a second, and so does the pause", got)
 		}
 	})
 }

@@ -21,8 +21,7 @@ func (p *program) lsCommand() *cobra.Command {
 		Short: "List held locks",
 		Long: `List all held locks, or those whose names start with PREFIX, sorted by name. If the store takes longer than a
 second, pawl prints the results so far and continues. With --sort it waits for the complete list. Locks that can't
-be read are reported on standard error. Waiters are counted only with --waiting or --sort waiters, because that
-takes an extra request per lock.`,
+be read are reported on standard error. With --waiting or --sort waiters, it also shows how many wait for each lock.`,
 		Example: `  pawl ls
   pawl ls deploy/ --sort age
   pawl ls --waiting --json`,
@@ -45,18 +44,20 @@ takes an extra request per lock.`,
 			}
 			defer s.Close()
 			q := listing.Query{Prefix: prefix, Order: order, Limit: limit, Waiting: waiting, Whole: cmd.Flags().Changed("sort")}
-			if !asJSON {
-				if err := p.survey(s).List(q); err != nil {
-					return p.surveyed(s, err)
-				}
-				p.notePause(s, "")
-				return nil
+			var result listing.Result
+			if asJSON {
+				result, err = p.survey(s).Collect(q)
+			} else {
+				err = p.survey(s).List(q)
 			}
-			result, err := p.survey(s).Collect(q)
 			if err != nil {
 				return p.surveyed(s, err)
 			}
+
 			p.notePause(s, "")
+			if !asJSON {
+				return nil
+			}
 			return p.printJSON(result)
 		},
 	}

@@ -80,6 +80,24 @@ func listing() []check {
 				s.Errorf("List: got %q, want %q", got, key)
 			}
 		}},
+		{"with_their_waiters", func(s *stage) {
+			s.needs(s.traits.Fair, "Fair")
+			busy, quiet := s.key("busy"), s.key("quiet")
+			s.a.take(s.a.mutex(busy))
+			s.a.take(s.a.mutex(quiet))
+			first := queued(s.b.mutex(busy))
+			s.b.refuse(first)
+			s.a.refuse(queued(s.a.mutex(busy)))
+			for h, err := range s.b.List(context.Background(), s.corner) {
+				waiting, next := 0, ""
+				if h.Key == busy {
+					waiting, next = 2, first.Label
+				}
+				if err != nil || h.Waiting != waiting || h.NextLabel != next {
+					s.Errorf("List: got %q with %d waiting, first %q, and %v; want %d, first %q", h.Key, h.Waiting, h.NextLabel, err, waiting, next)
+				}
+			}
+		}},
 		{"by_prefix", func(s *stage) {
 			keys := []string{s.key("x"), s.key("x/1"), s.key("x/2"), s.key("xy"), s.key("y")}
 			for _, key := range keys {

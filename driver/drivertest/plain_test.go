@@ -185,8 +185,12 @@ func (p plain) List(ctx context.Context, prefix string) iter.Seq2[driver.Holder,
 				return
 			}
 			st, _ := p.Inspect(ctx, key, driver.Query{Limit: driver.Unlimited})
-			for _, h := range st.Holders {
-				if (h.Held || p.flaws.waiting) && !yield(h, nil) {
+			listed := st.Listed()
+			if p.flaws.waiting {
+				listed = append(listed, st.Holders[len(listed):]...)
+			}
+			for _, h := range listed {
+				if !yield(h, nil) {
 					return
 				}
 			}

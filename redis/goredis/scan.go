@@ -12,6 +12,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/internal/retry"
+	"github.com/pawlock/pawl/redis"
 	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
@@ -45,7 +46,7 @@ func (n *node) Scan(ctx context.Context, pattern string) iter.Seq2[string, error
 func (n *node) scanPage(ctx context.Context, server single, cursor uint64, pattern string) (names []string, next uint64, err error) {
 	page, err := retry.IfDisconnected(ctx, func() (*goredis.ScanCmd, error) {
 		request := n.watchServer(ctx, server)
-		page := server.ScanType(ctx, cursor, pattern, 256, "string")
+		page := server.ScanType(ctx, cursor, pattern, redis.ScanCount, "string")
 		request.End(page.Err())
 		n.dropClosed(ctx, server, page.Err())
 		return page, page.Err()

@@ -86,14 +86,14 @@ func (l *listing) read() error {
 }
 
 // arrange sorts the page, and removes the holders that --waiting or --limit excludes.
-func (l *listing) arrange() error {
+func (l *listing) arrange() {
 	slices.SortFunc(l.page, func(a, b pawl.Holder) int {
 		return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Grant.Token, b.Grant.Token), cmp.Compare(a.ID, b.ID))
 	})
 	if l.Waiting || l.Order == "waiters" {
-		var err error
-		if l.waiters, err = l.countWaiters(l.page); err != nil {
-			return err
+		l.waiters = map[string]int{}
+		for _, h := range l.page {
+			l.waiters[h.Key] = h.Waiting
 		}
 	}
 	if l.Waiting {
@@ -104,14 +104,11 @@ func (l *listing) arrange() error {
 	l.more += len(l.page) - most
 	l.Limit -= most
 	l.page = l.page[:most]
-	return nil
 }
 
 // print prints the current page, and starts a new one.
 func (l *listing) print() error {
-	if err := l.arrange(); err != nil {
-		return err
-	}
+	l.arrange()
 	if len(l.page) > 0 {
 		if err := l.printHolders(l.page, l.waiters, l.printed == 0); err != nil {
 			return err
@@ -167,9 +164,7 @@ func (s Survey) Collect(q Query) (Result, error) {
 	if err := l.read(); err != nil {
 		return Result{}, err
 	}
-	if err := l.arrange(); err != nil {
-		return Result{}, err
-	}
+	l.arrange()
 	j := Result{Backend: l.Name, Prefix: l.Prefix, Holders: []view.HolderJSON{}, More: l.more}
 	for _, h := range l.page {
 		holder := view.HolderToJSON(h)

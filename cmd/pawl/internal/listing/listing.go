@@ -31,29 +31,19 @@ type StoreError struct{ Err error }
 // Error implements the error interface.
 func (e StoreError) Error() string { return e.Err.Error() }
 
-// look calls f, which queries the store, with a timeout.
-func look(f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), storeerror.FirstResponseTimeout)
-	defer cancel()
-	return f(ctx)
-}
-
 // each calls f for each holder of a lock whose key begins with prefix, until f returns false. For an
 // unreadable lock, f gets an error and a Holder with only the Key.
 //
 // The listing has no timeout. To detect a store that does not respond, a single Inspect request with a
 // timeout precedes it.
 func (s Survey) each(prefix string, f func(pawl.Holder, error) bool) error {
-	err := look(func(ctx context.Context) error {
-		_, err := s.Backend.Inspect(ctx, cmp.Or(prefix, "pawl"), driver.Query{AllowStale: true})
-		if storeerror.Unanswered(err) || ctx.Err() != nil {
-			return err
-		}
-		return nil // the store responded; Backend.List below will report any other error
-	})
-	if err != nil {
-		return err
+	ctx, cancel := context.WithTimeout(context.Background(), storeerror.FirstResponseTimeout)
+	defer cancel()
+	_, err := s.Backend.Inspect(ctx, cmp.Or(prefix, "pawl"), driver.Query{AllowStale: true})
+	if err != nil && (storeerror.Unanswered(err) || ctx.Err() != nil) {
+		return err // if the store has responded, List reports its error
 	}
+
 	for h, err := range s.Backend.List(context.Background(), prefix) {
 		if err != nil && h.Key == "" {
 			return err
@@ -63,31 +53,4 @@ func (s Survey) each(prefix string, f func(pawl.Holder, error) bool) error {
 		}
 	}
 	return nil
-}
-
-// countWaiters returns a map from the key of each holder to the number of waiters for that key.
-func (s Survey) countWaiters(holders []pawl.Holder) (map[string]int, error) {
-	waiting := map[string]int{}
-	for _, h := range holders {
-		if _, ok := waiting[h.Key]; ok {
-			continue
-		}
-		n, err := s.waitersOf(h.Key)
-		if err != nil {
-			return nil, StoreError{err}
-		}
-		waiting[h.Key] = n
-	}
-	return waiting, nil
-}
-
-// waitersOf returns how many wait for key. Each call has its own timeout, because many round trips
-// to a distant store add up to more than one timeout.
-func (s Survey) waitersOf(key string) (waiting int, err error) {
-	err = look(func(ctx context.Context) error {
-		state, err := s.Backend.Inspect(ctx, key, driver.Query{Limit: 1, AllowStale: true})
-		waiting = state.Waiting
-		return err
-	})
-	return waiting, err
 }

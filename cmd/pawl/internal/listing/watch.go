@@ -30,7 +30,7 @@ type watcher struct {
 // A lockSeen is the state of a lock at one poll.
 type lockSeen struct {
 	holders []pawl.Holder // in order of their IDs
-	waiting int           // the number of waiters; -1 if they were not counted
+	waiting int           // the number of waiters; -1 if the lock can't be read
 	bad     string        // why the lock can't be read; empty if it can
 }
 
@@ -88,10 +88,6 @@ func (w *watcher) end() error {
 	return nil
 }
 
-// waitersAsked is the maximum number of locks whose waiters one poll counts, because each count takes
-// a request.
-const waitersAsked = 100
-
 // look polls the store, and returns the locks that are held.
 func (w *watcher) look() (map[string]lockSeen, error) {
 	locks := map[string]lockSeen{}
@@ -99,18 +95,6 @@ func (w *watcher) look() (map[string]lockSeen, error) {
 		if err := w.list(prefix, locks); err != nil {
 			return nil, err
 		}
-	}
-
-	for i, key := range slices.Sorted(maps.Keys(locks)) {
-		l := locks[key]
-		l.waiting = -1
-		if i < waitersAsked && l.bad == "" {
-			var err error
-			if l.waiting, err = w.waitersOf(key); err != nil {
-				return nil, err
-			}
-		}
-		locks[key] = l
 	}
 	return locks, nil
 }
@@ -123,7 +107,9 @@ func (w *watcher) list(prefix string, locks map[string]lockSeen) error {
 		switch {
 		case err != nil:
 			l.bad = storeerror.Reason(err)
+			l.waiting = -1
 		case !known:
+			l.waiting = h.Waiting
 			l.holders = append(l.holders, h)
 			slices.SortFunc(l.holders, func(a, b pawl.Holder) int { return strings.Compare(a.ID, b.ID) })
 		}

@@ -48,12 +48,9 @@ export function List({ where, go, live: { page, now, stale, problem }, store }) 
 				Showing the first ${most} <button type="button" onClick=${() => setMost(most + rows)}>Show ${rows} more</button>
 			</p>`}
 			${page && page.more && html`<p class="foot">This list is incomplete, because the store has more locks than the server reads in one scan. ${page.searched ? `It has every key that begins with exactly “${visible(prefix)}”.` : "To search the whole store, type the beginning of a key."}</p>`}
-			${locks && locks.length > 0 && !counted(page) && html`<p class="foot">There are too many locks to count their waiters. Open a key to see its queue.</p>`}
 		</section>`}
 		<${Ended} store=${store}/>`;
 }
-
-const counted = page => page.locks.some(c => c.waiting >= 0);
 
 // locksOf groups claims by key. The mode is that of all holders, also if only those of a host are shown.
 function locksOf(claims, prefix, host) {
@@ -80,7 +77,6 @@ const orders = {
 };
 
 function Table({ locks, page, now, where, order, setOrder }) {
-	const waiters = counted(page);
 	const head = (name, text, way) => html`<th role="columnheader" aria-sort=${order == name ? way : "none"}>
 		<button type="button" onClick=${() => setOrder(name)}>${text}</button></th>`;
 	return html`<table role="table" class="locks">
@@ -91,14 +87,14 @@ function Table({ locks, page, now, where, order, setOrder }) {
 			${head("age", "Held for", "descending")}
 			${head("left", "Lease left", "ascending")}
 			<th role="columnheader">Token</th>
-			${waiters && head("waiting", "Waiting", "descending")}
+			${head("waiting", "Waiting", "descending")}
 		</tr></thead>
-		${locks.map(lock => html`<${Lock} key=${lock.key} lock=${lock} page=${page} now=${now} where=${where} waiters=${waiters}/>`)}
+		${locks.map(lock => html`<${Lock} key=${lock.key} lock=${lock} page=${page} now=${now} where=${where}/>`)}
 	</table>`;
 }
 
 // Lock has a row for each holder of a key. The key, its mode and its waiters stand once.
-function Lock({ lock, page, now, where, waiters }) {
+function Lock({ lock, page, now, where }) {
 	const shown = lock.holders.slice(0, holdersShown), hidden = lock.holders.length - shown.length;
 	const height = shown.length + (hidden > 0), to = link({ prefix: where.prefix, key: lock.key });
 	return html`<tbody role="rowgroup">
@@ -112,7 +108,7 @@ function Lock({ lock, page, now, where, waiters }) {
 				<td role="cell" class="age"><${Age} claim=${c} ms=${held}/></td>
 				<td role="cell" class="left"><${Left} claim=${c} ms=${left(c, page, now)}/></td>
 				<td role="cell" class="token">${c.token > 0 && c.token}</td>
-				${i == 0 && waiters && html`<td role="cell" rowspan=${height} class="waiting">${lock.waiting > 0 && html`<${Next} lock=${lock}/>`}</td>`}
+				${i == 0 && html`<td role="cell" rowspan=${height} class="waiting">${lock.waiting > 0 && html`<${Next} lock=${lock}/>`}</td>`}
 			</tr>`;
 		})}
 		${hidden > 0 && html`<tr role="row"><td role="cell" colspan="4" class="others"><a href=${to}>and ${count(hidden, "more holder")}</a></td></tr>`}
