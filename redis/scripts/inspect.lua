@@ -12,7 +12,7 @@
 --          permission to run INFO
 --
 -- Returns {now,
---   the value of lock or "", its TTL in milliseconds,
+--   the value of lock or "" (see shortened.lua), its TTL in milliseconds,
 --   the value of fence or "", its TTL (during a minimum hold, as if the release had not cut it),
 --   the number of live shares, {claim ID, record, ...},
 --   the number of waiters, {claim ID, record, since, ...},
@@ -82,4 +82,5 @@ if string.sub(lockvalue, -5) == ':kept' then
   if token and token == string.match(lockvalue, ':(%d+):kept$') then fenceleft = left + longer end
 end
 
-return {now, lockvalue, left, fencevalue, fenceleft, live, held, waiting, waits, notices}
+include 'shortened.lua' -- defines shortened
+return {now, shortened(lockvalue), left, fencevalue, fenceleft, live, held, waiting, waits, notices}
