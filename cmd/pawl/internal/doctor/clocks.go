@@ -67,9 +67,18 @@ func (r Reading) Stepped(later Reading) time.Duration {
 
 const (
 	MaxOffset  = 500 * time.Millisecond // the largest acceptable clock offset; a quorum node that is further from the others gets no vote
-	Questions  = 20                     // how many requests are sent to measure the latency
 	BetweenTwo = 5 * time.Millisecond
 )
+
+// NeedsMoreSamples reports whether a measurement of the latency, which has taken times so far, sends another
+// request. It sends 20 to a nearby server, and as few as 5 to a distant one.
+func NeedsMoreSamples(times []time.Duration) bool {
+	var total time.Duration
+	for _, t := range times {
+		total += t
+	}
+	return len(times) < 5 || len(times) < 20 && total < 400*time.Millisecond
+}
 
 // Agrees records the finding for check c: a warning if r shows that the server's clock is more than
 // MaxOffset from the local clock.
@@ -86,7 +95,7 @@ func (e *Exam) Agrees(c string, server string, r Reading) {
 // ask, which must send a request to the store.
 func (e *Exam) Timed(ctx context.Context, ask func(context.Context) error) {
 	var times []time.Duration
-	for range Questions {
+	for NeedsMoreSamples(times) {
 		sent := time.Now()
 		if err := ask(ctx); err != nil {
 			e.Found(Latency, Fail, "", "", "the store has stopped responding: %v", err)

@@ -99,7 +99,8 @@ type Exam struct {
 	Report *Report
 	Owned  []io.Closer // closed when the exam ends
 
-	limit Cell // see [Exam.LimitExclusion]
+	limit Cell      // see [Exam.LimitExclusion]
+	added []Finding // the findings before they were merged, for [Exam.Concurrently]
 }
 
 // Found records that check c had the status s on a server. Pass "" as server if the store has only one.
@@ -110,6 +111,11 @@ func (e *Exam) Found(c string, s Status, server, do, what string, args ...any) {
 	if server != "" {
 		f.Servers = []string{server}
 	}
+	e.add(f)
+}
+
+func (e *Exam) add(f Finding) {
+	e.added = append(e.added, f)
 	for i := range e.Report.Findings {
 		if o := &e.Report.Findings[i]; o.ID == f.ID && o.Status == f.Status && o.What == f.What && o.Do == f.Do {
 			o.Servers = append(o.Servers, f.Servers...)

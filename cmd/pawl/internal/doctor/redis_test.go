@@ -161,6 +161,16 @@ func TestSnapshotsThatFail(t *testing.T) {
 }
 
 // The doctor finds keys and scripts that others have left, and leaves no lock behind itself.
+func TestAPrefixIsNoPattern(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	s.Do("SET", "app[1]:mine", "x", "EX", "3600")
+	s.Do("SET", "app1:theirs", "x")
+	if f := of(examine(t, "redis://"+s.Addr+"?prefix=app%5B1%5D:"), "REDIS-KEYS"); f.Status != doctor.Pass || !strings.HasPrefix(f.What, "1 lock ") {
+		t.Errorf("got %+v, want only the lock under the prefix", f)
+	}
+}
+
 func TestKeysAndScriptsOfOthers(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

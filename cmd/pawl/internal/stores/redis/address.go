@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/fanout"
 	"github.com/pawlock/pawl/internal/opening"
 	"github.com/pawlock/pawl/storeurl"
 )
@@ -20,7 +22,7 @@ const newConnections = 12
 // twoStores reports whether the URL leads to two stores. If so, it has concluded the exam.
 func (e *exam) twoStores(ctx context.Context, servers []*server) bool {
 	if !e.sentinels() && !e.sharded() {
-		return e.twoMasters(ctx, e.URL, servers[0])
+		return e.twoMasters(ctx, []*storeurl.URL{e.URL}, servers[:1])
 	}
 	// A client compares the hosts that its URL lists. So list each address, and keep the names for TLS.
 	all := *e.URL
@@ -48,10 +50,34 @@ func (e *exam) twoStores(ctx context.Context, servers []*server) bool {
 	return found
 }
 
-// twoMasters is twoStores for the one host of u. Its name or a balancer may lead to several servers.
-func (e *exam) twoMasters(ctx context.Context, u *storeurl.URL, s *server) bool {
+// twoMasters is twoStores for servers that are each the one host of their URL. A host's name or a
+// balancer may lead to several servers.
+func (e *exam) twoMasters(ctx context.Context, urls []*storeurl.URL, servers []*server) bool {
+	found := make([]mastersBehind, len(servers))
+	fanout.Each(doctor.AtOnce, servers, func(i int, s *server) { found[i] = e.findMasters(ctx, urls[i], s) })
+	for i, behind := range found {
+		if behind.second != "" {
+			e.TwoStores(redisRole, "point the load balancer or DNS name at a single master",
+				"%s leads to two masters, %.8s and %.8s, and each would grant the same lock", servers[i].rdb.Options().Addr, behind.first, behind.second)
+			return true
+		}
+		for _, a := range behind.silent {
+			e.NotCompared(redisRole, a.String())
+		}
+	}
+	return false
+}
+
+// mastersBehind is what new connections to one host have found.
+type mastersBehind struct {
+	first, second string           // the IDs of two masters; empty unless there are two
+	silent        []doctor.Address // the host's addresses that did not respond
+}
+
+// findMasters opens new connections to s, the host of u, and compares the masters that they reach.
+func (e *exam) findMasters(ctx context.Context, u *storeurl.URL, s *server) (behind mastersBehind) {
 	if s.info == nil {
-		return false
+		return behind
 	}
 	urls := []*storeurl.URL{u}
 	var pinned []doctor.Address // of urls[1:]
@@ -61,43 +87,37 @@ func (e *exam) twoMasters(ctx context.Context, u *storeurl.URL, s *server) bool 
 			pinned = append(pinned, a)
 		}
 	}
-	failed, silent := make(map[*storeurl.URL]bool), make(map[*storeurl.URL]bool)
-	var first goredis.UniversalClient
-	var firstID string
-	for i := range max(newConnections, len(urls)) {
-		u := urls[i%len(urls)]
-		if failed[u] {
-			continue
-		}
-		client, err := dial(u)
+
+	clients := make([]goredis.UniversalClient, max(newConnections, len(urls)))
+	for i := range clients {
+		client, err := dial(urls[i%len(urls)])
 		if err != nil {
-			return false
+			return behind
 		}
-		id, err := s.masterID(ctx, client)
-		if first == nil && id != "" {
-			first, firstID = client, id
-			defer first.Close()
-			continue
-		}
-		client.Close()
-		failed[u] = err != nil
-		silent[u] = err != nil && !answered(err)
-		if id == "" || id == firstID {
-			continue
-		}
-		// After a restart or a failover, the first server is gone or a replica.
-		if again, _ := s.masterID(ctx, first); again == firstID {
-			e.TwoStores(redisRole, "point the load balancer or DNS name at a single master",
-				"%s leads to two masters, %.8s and %.8s, and each would grant the same lock", s.rdb.Options().Addr, firstID, id)
-			return true
+		defer client.Close()
+		clients[i] = client
+	}
+	ids, errs := make([]string, len(clients)), make([]error, len(clients))
+	fanout.Each(doctor.AtOnce, clients, func(i int, client goredis.UniversalClient) { ids[i], errs[i] = s.masterID(ctx, client) })
+
+	// After a restart or a failover, one of two servers is gone or a replica, so ask both again.
+	stillMaster := func(i int) bool {
+		again, _ := s.masterID(ctx, clients[i])
+		return again == ids[i]
+	}
+	first := slices.IndexFunc(ids, func(id string) bool { return id != "" })
+	for i, id := range ids {
+		if id != "" && id != ids[first] && stillMaster(first) && stillMaster(i) {
+			return mastersBehind{first: ids[first], second: id}
 		}
 	}
+
 	for i, a := range pinned {
-		if silent[urls[i+1]] {
-			e.NotCompared(redisRole, a.String())
+		if err := errs[i+1]; err != nil && !answered(err) {
+			behind.silent = append(behind.silent, a)
 		}
 	}
-	return false
+	return behind
 }
 
 // masterID names the server at the other end of client, or returns "" if that is no master. It asks

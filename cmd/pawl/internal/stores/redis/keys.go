@@ -7,13 +7,14 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/internal/redisname"
 )
 
 // These limit how much the doctor reads of a large store.
 const (
 	maxScanned = 10_000 // keys to scan, whether or not they are locks
 	maxAsked   = 1_000  // locks whose TTL is queried
-	perScan    = 500
+	perScan    = 5_000
 )
 
 // keys counts the locks, and finds those that never expire.
@@ -23,7 +24,7 @@ func (e *exam) keys(ctx context.Context, s *server) {
 	total, totalErr := s.rdb.DBSize(ctx).Result()
 	names, scanned, whole := []string{}, 0, false
 	for cursor := uint64(0); scanned < maxScanned && !whole; {
-		page, next, err := s.rdb.Scan(ctx, cursor, e.prefix()+"*", perScan).Result()
+		page, next, err := s.rdb.Scan(ctx, cursor, redisname.Pattern(e.prefix()), perScan).Result()
 		if forbidden(err) {
 			e.Found(redisKeys, doctor.Unknown, s.name, e.grantIfDenied(err, "+scan"), "can't count the locks: SCAN is not permitted")
 			return

@@ -14,6 +14,7 @@ import (
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/fanout"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -21,18 +22,25 @@ import (
 // servers.
 func (e *exam) quorum(ctx context.Context) error {
 	nodes := e.URL.Nodes
-	var up []*server
-	var urls []*storeurl.URL // of up
-	var silent []string
-	var first error
-	for _, n := range nodes {
+	clients := make([]goredis.UniversalClient, len(nodes))
+	for i, n := range nodes {
 		client, err := dial(n)
 		if err != nil {
 			return err
 		}
 		e.Owned = append(e.Owned, client)
-		name := n.Hosts[0].Addr()
-		if err := client.Ping(ctx).Err(); !letIn(err) {
+		clients[i] = client
+	}
+	pings := make([]error, len(nodes))
+	fanout.Each(doctor.AtOnce, clients, func(i int, client goredis.UniversalClient) { pings[i] = client.Ping(ctx).Err() })
+
+	var up []*server
+	var urls []*storeurl.URL // of up
+	var silent []string
+	var first error
+	for i, n := range nodes {
+		client, name := clients[i], n.Hosts[0].Addr()
+		if err := pings[i]; !letIn(err) {
 			e.setupDenied(n, name, err)
 			told := explain(ctx, client, err)
 			if answered(err) {
@@ -57,19 +65,13 @@ func (e *exam) quorum(ctx context.Context) error {
 		return first
 	}
 	e.Report.Servers = len(up)
-	for _, s := range up {
-		e.inspect(ctx, s)
-	}
+	e.inspect(ctx, up)
 	e.Report.Kind = fmt.Sprintf("a quorum of %d, %s", len(nodes), e.Report.Kind)
-	for i, s := range up {
-		if e.twoMasters(ctx, urls[i], s) {
-			return nil
-		}
+	if e.twoMasters(ctx, urls, up) {
+		return nil
 	}
-	for _, s := range up {
-		e.wakeups(ctx, s.rdb, s)
-	}
-	e.answers(ctx, up)
+	e.concurrently(ctx, up, func(e *exam, ctx context.Context, s *server) { e.wakeups(ctx, s.rdb, s) })
+	e.concurrently(ctx, up, (*exam).answers)
 	e.size(len(nodes), silent)
 	e.independence(ctx, up)
 	e.alike(ctx, up)
@@ -189,12 +191,15 @@ func (e *exam) alike(ctx context.Context, up []*server) {
 			e.Found(quorumSettings, doctor.Warn, "", "CONFIG SET "+name+" to the same value on all servers", "%s differs: %s", name, listed(values))
 		}
 	}
+
+	stored := make([]*goredis.StringCmd, len(up))
+	fanout.Each(doctor.AtOnce, up, func(i int, s *server) { stored[i] = s.rdb.Get(ctx, ownPrefix+"quorum:"+e.prefix()) })
 	configs, seen := map[string][]string{}, 0
-	for _, s := range up {
+	for i, s := range up {
 		if len(s.config) > 0 {
 			seen++
 		}
-		if v, err := s.rdb.Get(ctx, ownPrefix+"quorum:"+e.prefix()).Result(); err == nil {
+		if v, err := stored[i].Result(); err == nil {
 			configs[v] = append(configs[v], s.name)
 		}
 	}
