@@ -1,9 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"os"
+	"slices"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -31,15 +34,9 @@ the enclosing pawl run, or else the one in PAWL_HANDLE.`,
 				return err
 			}
 			defer s.Close()
-			var first pawl.Holder // the holder whose lease expires first
-			for _, h := range hs {
-				holder, err := retryUntilAnswered(func(ctx context.Context) (pawl.Holder, error) { return check(ctx, s, h) })
-				if err != nil {
-					return p.handleFailure(s, h, "not held", err)
-				}
-				if first.ID == "" || holder.Left < first.Left {
-					first = holder
-				}
+			first, err := p.checkAll(s, hs)
+			if err != nil {
+				return err
 			}
 			if asJSON {
 				return p.printJSON(renewalOf(hs[0], first.TTL, first.Left))
@@ -86,6 +83,38 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 	}
 	s, err := p.readStore()
 	return handles{{URL: backend, Key: key, ID: one.Holder, Grant: one.Fence, Token: one.Fence}}, s, err
+}
+
+// checkAll returns a failure unless all of hs hold their locks. Otherwise it returns the holder whose
+// lease expires first.
+func (p *program) checkAll(s *store, hs handles) (pawl.Holder, error) {
+	holders := make([]pawl.Holder, len(hs))
+	read := make([]time.Time, len(hs))
+	left := func(i int) time.Duration { return holders[i].Left - time.Since(read[i]) }
+
+	// A lock may expire while the others are read. The second round reads those again that have
+	// expired unless they were renewed.
+	for range 2 {
+		errs := forEachKey(s, hs, func(i int, h handle.Handle) (err error) {
+			stillHeld := !read[i].IsZero() && (holders[i].Left <= 0 || left(i) > 0) // without a Left, the expiry is unknown
+			if stillHeld {
+				return nil
+			}
+			holders[i], err = retryUntilAnswered(func(ctx context.Context) (pawl.Holder, error) { return check(ctx, s, h) })
+			read[i] = time.Now()
+			return err
+		})
+		if err := p.firstFailure(s, hs, "not held", errs); err != nil {
+			return pawl.Holder{}, err
+		}
+	}
+
+	for i := range holders {
+		if holders[i].Left > 0 {
+			holders[i].Left = max(0, left(i))
+		}
+	}
+	return slices.MinFunc(holders, func(a, b pawl.Holder) int { return cmp.Compare(a.Left, b.Left) }), nil
 }
 
 // check returns the store's record of h's claim, or a *pawl.LostError if h no longer holds its lock.

@@ -5,7 +5,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/handle"
 )
@@ -44,15 +43,15 @@ PAWL_TTL and the configured ttl apply only if they are longer than the original 
 				}
 				hs[i].TTL = ttl
 			}
-			ends := forever
-			err = p.resume(s, hs, "not renewed", func(l *pawl.Lease) error {
-				ends = min(ends, time.Until(l.Deadline()))
-				return nil
-			})
-			if err == nil && asJSON {
-				return p.printJSON(renewalOf(hs[0], hs[0].TTL, ends))
+			leases, err := p.resume(s, nil, hs, "not renewed")
+			if err != nil || !asJSON {
+				return err
 			}
-			return err
+			ends := forever
+			for _, l := range leases {
+				ends = min(ends, time.Until(l.Deadline()))
+			}
+			return p.printJSON(renewalOf(hs[0], hs[0].TTL, ends))
 		},
 	}
 	f.add(cmd)
