@@ -270,8 +270,8 @@ class RunningBlocks(Stage):
         self.assert_state(releases=2, connected=False)
 
     def test_a_block_that_begins_during_the_close_keeps_its_lock(self):
-        lease, close = self.lock.acquire(), Lease._close
-        self.patch("pawlock._lease.Lease._close", lambda lease: close(lease.__enter__()))
+        lease, close = self.lock.acquire(), Lease._stop_for_close
+        self.patch("pawlock._lease.Lease._stop_for_close", lambda lease: close(lease.__enter__()))
         self.client.close()
         self.assert_state(releases=0, connected=True)
         self.assertRaisesRegex(LockLostError, "closed", lease.__exit__, None, None, None)
