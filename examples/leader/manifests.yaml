@@ -1,4 +1,5 @@
 # One leader and a standby: see docs/guides/leader.md.
+# The pods meet the restricted PodSecurity level. Kubernetes can't restrict the verb create by name.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,4 +1,5 @@
 # pawl serve on Redis: see docs/guides/deploying.md#compose.
+# The server has no healthcheck, because its image has no tool to send the request.
 services:
   redis:
     image: redis:8

@@ -1,4 +1,11 @@
 # Two copies of pawl serve: see docs/guides/deploying.md#kubernetes.
+#
+# The pods meet the restricted PodSecurity level, and their namespace reaches them at http://pawl:7295.
+# The probes need no login. /readyz waits up to 2 s for the store, and returns 503 if it is unavailable.
+# It is no liveness probe, because a restart does not repair the store.
+# The server exits within 10 s of SIGTERM. It does not watch the users file: after you change the Secret,
+# run kubectl rollout restart deployment/pawl. It warns that others can read the secret files, because the
+# pod needs them readable by group 65532.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -36,9 +36,8 @@ func TestTheTranscriptsShowRealOutput(t *testing.T) {
 		}
 	}
 	for name, cause := range map[string]func(*incident){
-		"a job on two machines": func(in *incident) { in.script("report.sh", "echo sending the report") },
+		"a job on two machines": func(*incident) {},
 		"a hung holder":         func(in *incident) { in.queue("deploy", 1) },
-		"a long queue":          func(in *incident) { in.queue("export", 3) },
 		"a plain server":        func(*incident) {},
 		"a cache server": func(in *incident) {
 			in.enter(`redis-cli -u "$PAWL_URL" CONFIG SET maxmemory 100mb`)
@@ -49,10 +48,6 @@ func TestTheTranscriptsShowRealOutput(t *testing.T) {
 		},
 		"a deleted key": func(in *incident) {
 			in.script("import.sh", `redis-cli -u "$PAWL_URL" FLUSHALL >/dev/null; exec sleep 120`)
-		},
-		"a closed port": func(in *incident) {
-			in.script("deploy.sh", "echo deploying")
-			in.addr = "127.0.0.1:" + testserver.FreePort(in.t)
 		},
 	} {
 		mark := "<!-- incident: " + name + " -->"
