@@ -36,7 +36,7 @@ def for_each(job: Callable[[T], None], items: Iterable[T], patience: float = -1)
     def help_out(running: Any) -> None:
         try:
             work()
-        except BaseException as failure:
+        except BaseException as failure:  # noqa: BLE001 - the caller raises it
             left.clear()
             failures.append(failure)
         finally:
