@@ -8,7 +8,9 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 )
 
-// A congestion tells a gatherer when to hold back its requests to server.
+// A congestion tells a gatherer when to hold back its requests to server. Without it, a slow server
+// keeps getting new connections, and their handshakes keep it from recovering. A small pool is no
+// substitute, because a busy, distant client would overload it.
 type congestion struct {
 	server single
 
