@@ -16,7 +16,7 @@ type alarm int
 
 const (
 	// refreshAlarm comes after a third of the TTL, because the claim loses its position in the store's
-	// queue unless the waiter keeps sending attempts. The limit of "pawl once" can bring it forward.
+	// queue unless the waiter keeps sending attempts. An OnceWait can bring it forward.
 	refreshAlarm alarm = iota
 	// finalTryAlarm comes once, shortly before the caller's deadline. The key may be free although no
 	// signal came, because another program released it or the notification was lost.
