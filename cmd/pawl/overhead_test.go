@@ -14,6 +14,7 @@ import (
 var overheadRounds = flag.Int("overhead", 0, "measure what pawl run costs in so many rounds, on a machine that does nothing else")
 
 // These are the limits for the overhead of pawl run over its command, with the file store.
+// Most of the time goes to page faults, so it depends on the Go packages in the binary.
 const (
 	mostOverhead = 30 * time.Millisecond
 	mostMemory   = 40 << 20
