@@ -313,20 +313,22 @@ func (s *site) dashboard() {
 	s.row("the dashboard, until a release shows", stale[0], stale[1])
 }
 
-// timeToVanish releases key, and returns how long the server at addr still lists it.
+// timeToVanish releases key, and returns how long after the start of that command the server at addr still
+// lists it.
 func (s *site) timeToVanish(addr, key, file string) result {
 	shows := func() (bool, error) {
 		locks, err := fetchLocks(addr)
 		return err == nil && slices.ContainsFunc(locks, func(l listedLock) bool { return l.Key == key }), err
 	}
 	wasListed, _ := shows()
+	began := time.Now()
 	if out, err := s.command(*cli, "release", key, "--handle-file", file).CombinedOutput(); err != nil {
 		s.t.Errorf("release: %v\n%s", err, out)
 	}
 	if !wasListed {
 		return result{text: "not listed"}
 	}
-	for began := time.Now(); time.Since(began) < staleLimit; time.Sleep(100 * time.Millisecond) {
+	for ; time.Since(began) < staleLimit; time.Sleep(100 * time.Millisecond) {
 		if listed, err := shows(); err == nil && !listed {
 			return seconds(time.Since(began))
 		}
