@@ -73,11 +73,11 @@ const (
 // NeedsMoreSamples reports whether a measurement of the latency, which has taken times so far, sends another
 // request. It sends 20 to a nearby server, and as few as 5 to a distant one.
 func NeedsMoreSamples(times []time.Duration) bool {
-	var total time.Duration
-	for _, t := range times {
-		total += t
+	if len(times) < 5 {
+		return true
 	}
-	return len(times) < 5 || len(times) < 20 && total < 400*time.Millisecond
+	onTheNetwork := time.Duration(len(times)) * slices.Min(times) // a stall must not end the measurement
+	return len(times) < 20 && onTheNetwork < 400*time.Millisecond
 }
 
 // Agrees records the finding for check c: a warning if r shows that the server's clock is more than

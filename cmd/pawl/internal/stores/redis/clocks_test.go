@@ -54,12 +54,12 @@ func TestClocks(t *testing.T) {
 		{"right", func(int) time.Duration { return 0 }, doctor.Pass, doctor.Pass, doctor.Pass},
 		{"an hour ahead", func(int) time.Duration { return time.Hour }, doctor.Warn, doctor.Pass, doctor.Fail},
 		{"an hour behind", func(int) time.Duration { return -time.Hour }, doctor.Warn, doctor.Pass, doctor.Fail},
-		{"set forward", func(n int) time.Duration { return time.Duration(n/10) * time.Hour }, doctor.Pass, doctor.Fail, doctor.Pass},
-		{"set back", func(n int) time.Duration { return -time.Duration(n/10) * time.Hour }, doctor.Pass, doctor.Fail, doctor.Pass},
+		{"set forward", func(n int) time.Duration { return time.Duration(n/4) * time.Hour }, doctor.Pass, doctor.Fail, doctor.Pass},
+		{"set back", func(n int) time.Duration { return -time.Duration(n/4) * time.Hour }, doctor.Pass, doctor.Fail, doctor.Pass},
 	} {
 		e := &exam{Exam: &doctor.Exam{Options: doctor.Options{TTL: time.Hour}, URL: new(storeurl.URL), Report: new(doctor.Report)}}
 		s := connect(test.name, test.skew)
-		e.answers(t.Context(), []*server{s})
+		e.answers(t.Context(), s)
 		e.skew([]*server{s, connect("another", func(int) time.Duration { return 0 })})
 		for c, want := range map[string]doctor.Status{redisStep: test.step, quorumClocks: test.all, redisClock: test.clock} {
 			found := doctor.Status("nothing")

@@ -35,7 +35,7 @@ func TestRedis6IsExaminedWithoutAWrite(t *testing.T) {
 		}
 		defer rdb.Close()
 		e := &exam{Exam: &doctor.Exam{URL: u, Report: new(doctor.Report)}}
-		e.inspect(t.Context(), &server{rdb: rdb.(*goredis.Client)})
+		e.inspect(t.Context(), []*server{{rdb: rdb.(*goredis.Client)}})
 		got := ""
 		for _, f := range e.Report.Findings {
 			if f.Status == doctor.Fail {
