@@ -2,6 +2,9 @@
 
 Such a block belongs to no single task, because a different task may read each item. Between two items, the
 reader does its own work, which the loss of the lock must not cancel.
+
+If the generator waits in an await, the reader gets LockLostError. If it is paused at a yield, the
+client logs a warning, and the reader gets the error at a later await or at the end of the block.
 """
 
 import asyncio

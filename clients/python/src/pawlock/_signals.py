@@ -2,6 +2,12 @@
 
 A handler can run at any point in the main thread. A SIGALRM handler often raises TimeoutError, which is an
 OSError and so looks like a failed request. Retrying that request would defeat the caller's time limit.
+
+The handler must be a plain function that stays installed. If it is a functools.partial, or uninstalls
+itself, the client mistakes its exception for a network error, and retries.
+
+If a handler's exception interrupts a release, the client first sends that release once more. On a
+frozen store, that delays the exception by about a second.
 """
 
 import inspect
