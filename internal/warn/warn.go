@@ -1,5 +1,5 @@
 // Package warn tells a program's operator that a setting is not in force, where an error would stop a
-// program that works. docs/reference/go.md lists the warnings.
+// program that works. docs/reference/go.md names the warning.
 package warn
 
 import (
