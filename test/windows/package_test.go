@@ -50,7 +50,7 @@ func (in installation) testSharedScenarios(t *testing.T) {
 	t.Run("Ctrl-C spares the server", in.testCtrlCSparesServer)
 	t.Run("the secret stays private", in.testSecretStaysPrivate)
 	t.Run("a wrong URL gets advice", func(t *testing.T) {
-		in.start(t, "open", "PAWL_URL=reddis://localhost").wantFailure("scheme is not one of")
+		in.start(t, "open", "PAWL_URL=reddis://localhost").wantFailure("SCHEME is one of")
 	})
 	t.Run("the command passes the exit code", in.testCommandExitCode)
 	t.Run("the working directory is not searched", in.testProgramSearch) // last, because it moves pawl.exe

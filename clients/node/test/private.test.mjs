@@ -22,7 +22,7 @@ function testServers(name, play) {
 }
 
 test("a wrong URL throws the advice of the program", () => {
-  for (const [url, advice] of [["reddis://:secret@h", /scheme is not one of/], ["redis://:secret@h\0", /NUL/]]) {
+  for (const [url, advice] of [["reddis://:secret@h", /SCHEME is one of/], ["redis://:secret@h\0", /NUL/]]) {
     assert.throws(() => new Client(url), (e) => e instanceof TypeError && advice.test(e.message) && !inspect(e).includes("secret"));
   }
   assert.throws(() => new Client("mem://", { token: "t" }), /store's credentials/);
