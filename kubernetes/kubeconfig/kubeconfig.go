@@ -6,6 +6,8 @@
 // It uses the current context from the files in KUBECONFIG, or from ~/.kube/config. Without
 // those, it uses the pod's in-cluster configuration. The URL parameters kubeconfig and context
 // work like kubectl's flags. Credential plugins and rotating tokens are supported.
+// A running process never switches clusters. The URL must name the namespace, because a context's
+// namespace can differ between machines.
 //
 // If you have a *rest.Config already, you need only rest.HTTPClientFor and [kubernetes.New].
 package kubeconfig
