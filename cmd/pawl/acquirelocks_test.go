@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/cmd/pawl/internal/waiting"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
 	"github.com/pawlock/pawl/memory"
-	"github.com/pawlock/pawl/storeurl"
 )
 
 func TestWhatAWaitInVainPrints(t *testing.T) {
@@ -29,7 +29,8 @@ func TestWhatAWaitInVainPrints(t *testing.T) {
 		{2 * time.Second, false, exitOK, ""}, // no output, so cron sends no mail
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := &store{Backend: memory.New(nil), target: new(storeurl.URL)}
+			target, _ := open.Parse("mem://")
+			s := &store{Backend: memory.New(nil), target: target}
 			if _, err := s.Acquire(t.Context(), driver.Claim{Key: "c", ID: "h", Label: "ann", Weight: 1, Capacity: 1, TTL: time.Hour}); err != nil {
 				t.Fatal(err)
 			}
