@@ -161,6 +161,15 @@ func TestSnapshotsThatFail(t *testing.T) {
 }
 
 // The doctor finds keys and scripts that others have left, and leaves no lock behind itself.
+func TestAServerWithFewConnectionsLeftPassesItsChecks(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--maxclients", "5"}})
+	report := examine(t, "redis://"+s.Addr)
+	for _, id := range []string{"REDIS-SCRIPTING", "REDIS-ACL", "REDIS-WRITES", "REDIS-KEYS"} {
+		expect(t, report, id, doctor.Pass)
+	}
+}
+
 func TestAPrefixIsNoPattern(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

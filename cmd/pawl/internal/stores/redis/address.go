@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 
 	goredis "github.com/redis/go-redis/v9"
 
@@ -98,11 +99,18 @@ func (e *exam) findMasters(ctx context.Context, u *storeurl.URL, s *server) (beh
 		clients[i] = client
 	}
 	ids, errs := make([]string, len(clients)), make([]error, len(clients))
-	fanout.Each(doctor.AtOnce, clients, func(i int, client goredis.UniversalClient) { ids[i], errs[i] = s.masterID(ctx, client) })
+	var kept sync.Map // for each ID, one client that is still connected
+	fanout.Each(s.atOnce(), clients, func(i int, client goredis.UniversalClient) {
+		ids[i], errs[i] = s.masterID(ctx, client)
+		if _, known := kept.LoadOrStore(ids[i], client); known {
+			client.Close()
+		}
+	})
 
 	// After a restart or a failover, one of two servers is gone or a replica, so ask both again.
 	stillMaster := func(i int) bool {
-		again, _ := s.masterID(ctx, clients[i])
+		client, _ := kept.Load(ids[i])
+		again, _ := s.masterID(ctx, client.(goredis.UniversalClient))
 		return again == ids[i]
 	}
 	first := slices.IndexFunc(ids, func(id string) bool { return id != "" })
