@@ -11,7 +11,7 @@ import (
 // All locks of a command must fit into one environment variable, PAWL_LOCKS or PAWL_HANDLE. Linux starts
 // no program if a variable has more than 128 KiB.
 const (
-	maxLocks  = 256
+	maxLocks  = 300
 	maxHandle = 127 << 10
 )
 
@@ -34,7 +34,7 @@ func refuseLongHandle(s *store, keys []string) error {
 // handleSize returns an upper bound for the length of key's handle in s, with its comma. The claim's
 // ID begins with the user and the host of self.
 func handleSize(s *store, key string, self who.Label) int {
-	const otherFields, nodeName = 260, 64                                 // bytes of JSON
+	const otherFields, nodeName = 250, 64                                 // bytes of JSON
 	names, _ := json.Marshal([]string{s.name, key, self.User, self.Host}) // strings: it can't fail
 	size := otherFields + len(names)
 	if open.StoreOf(s.target).RefIsPath {

@@ -21,7 +21,13 @@ func alsoFlags(n int, name string) (flags []string) {
 func TestTheMostLocksFitIntoTheEnvironment(t *testing.T) {
 	t.Parallel()
 	_, url := startRedis(t)
-	also := strings.Join(alsoFlags(maxLocks-1, "shard-"), " ")
+	s, err := (&program{urls: []string{url}, err: io.Discard}).openStore()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	most := min(maxLocks, maxHandle/handleSize(s, "shard-999", who.Self("", ""))) // a long host name leaves room for fewer
+	also := strings.Join(alsoFlags(most-1, "shard-"), " ")
 	script := `set -e; pawl run k --ttl 1h ` + also + ` -- true; vars=$(pawl acquire k --ttl 1h --export ` + also + `); eval "$vars"; pawl release k`
 	if run := startBash(t, url, script, t.TempDir()); run.wait() != 0 {
 		t.Errorf("got %s, want that run, --export and release carry all locks", run.stderr)
@@ -31,7 +37,7 @@ func TestTheMostLocksFitIntoTheEnvironment(t *testing.T) {
 func TestTooManyLocksAreRefusedBeforeAnyIsTaken(t *testing.T) {
 	t.Parallel()
 	const nowhere = "redis://127.0.0.1:1"
-	for want, also := range map[string][]string{"limit of 256": alsoFlags(maxLocks, "k"), "limit is 127 KiB": alsoFlags(20, strings.Repeat("<", 1000))} {
+	for want, also := range map[string][]string{"limit of 300": alsoFlags(maxLocks, "k"), "limit is 127 KiB": alsoFlags(20, strings.Repeat("<", 1000))} {
 		for _, command := range [][]string{{"acquire", "k"}, {"run", "k", "-c", "true"}} {
 			if run := startPawl(t, nowhere, append(command, also...)...); run.wait().ExitStatus() != exitUsage || !strings.Contains(run.stderr.String(), want) {
 				t.Errorf("%s: got %.200s, want a usage error with %q", command, run.stderr, want)
