@@ -93,7 +93,7 @@ func nodeTransactions() []transactionSample {
 	sample := func(name, page, begin, send string) transactionSample {
 		return transactionSample{name, "account/1", false, func(t *testing.T) *exec.Cmd {
 			const fence = "await lease.fence("
-			printed := change(t, blocks(t, page, "js", begin)[0], "20_000", "600_000")
+			printed := strings.Replace(change(t, blocks(t, page, "js", begin)[0], "20_000", "600_000"), "60_000", "600_000", 1)
 			write := regexp.MustCompile(`(manager.save|UPDATE).*\n`).FindString(printed)
 			cmd := newest(t, nodeModule(t, change(t, callerCode(t, "caller.mjs.txt"), "LIBRARY", name, "PRINTED", printed,
 				"CARELESS", change(t, printed, write, write+fmt.Sprintf(send, failingSQL)+".catch(() => {});\n"),
