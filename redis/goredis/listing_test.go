@@ -121,6 +121,28 @@ func TestListReadsManyKeysAtOnceAndDelaysNoRenewal(t *testing.T) {
 	}
 }
 
+func TestListNeedsOnlyOneConnection(t *testing.T) {
+	const locks = 300
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	s.Do("DEBUG", "POPULATE", locks, "lock:listed", 1)
+	c := newClient(t, s.Addr, func(o *goredis.Options) { o.ReadTimeout, o.PoolTimeout = patience, patience })
+	if err := c.rdb.Ping(t.Context()).Err(); err != nil {
+		t.Fatal(err)
+	}
+	s.Do("CONFIG", "SET", "maxclients", 1) // open connections stay
+
+	listed := map[string]bool{}
+	for h, err := range c.List(t.Context(), "listed") {
+		if err != nil || listed[h.Key] {
+			t.Fatalf("got %q and %v, want each key once", h.Key, err)
+		}
+		listed[h.Key] = true
+	}
+	if len(listed) != locks {
+		t.Errorf("got %d holders, want %d", len(listed), locks)
+	}
+}
+
 func TestAHugeForeignValueIsCutInTheStoreAndCanBeForced(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := newClient(t, s.Addr)

@@ -126,7 +126,7 @@ func answered(what string, err error) error {
 		return unsupported("the server lacks a command: look for rename-command in its configuration; for a sentinel write redis+sentinel://", err)
 	case says("not allowed from script"), says("not allowed in script"):
 		return unsupported("scripts may not call a command that locks need, such as TIME: use another server", err)
-	case says("ompiling script"), says("max number of clients"):
+	case says("ompiling script"), says(tooManyClients):
 		return Refused(err)
 	}
 	return fmt.Errorf("%s: %w", what, err)
@@ -216,6 +216,14 @@ func Code(err error) string {
 // ReadOnly reports whether err is a replica's READONLY error. Nothing was written, so the request
 // may be retried.
 func ReadOnly(err error) bool { return Code(err) == "READONLY" }
+
+const tooManyClients = "max number of clients"
+
+// MayBeFull reports whether the server may have turned away a connection because of its maxclients. It
+// closes that connection at once, so the client does not always get the reply.
+func MayBeFull(err error) bool {
+	return retry.Disconnected(err) || err != nil && strings.Contains(err.Error(), tooManyClients)
+}
 
 // RejectsFlags reports whether a server has refused the script flags. Redis 6 and miniredis take
 // them for a syntax error, and Kvrocks and Dragonfly name the flag. The script has not run.
