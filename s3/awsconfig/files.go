@@ -21,11 +21,20 @@ func limitFiles(ctx context.Context, profile string) error {
 	}
 
 	chosen, _ := config.LoadSharedConfigProfile(ctx, cmp.Or(profile, env.SharedConfigProfile, "default"), func(o *config.LoadSharedConfigOptions) {
-		o.ConfigFiles, o.CredentialsFiles = []string{settings}, []string{keys}
+		o.ConfigFiles, o.CredentialsFiles = ifRegular(settings), ifRegular(keys)
 	})
 	named := []string{chosen.CustomCABundle}
 	for source := &chosen; source != nil; source = source.Source {
 		named = append(named, source.WebIdentityTokenFile)
 	}
 	return textfile.Check(textfile.MaxPEM, named...)
+}
+
+// ifRegular returns a list that has name if it is a regular file. A pipe can be read only once, and the SDK
+// still needs its text.
+func ifRegular(name string) []string {
+	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() {
+		return []string{} // nil would stand for the default files
+	}
+	return []string{name}
 }
