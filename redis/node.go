@@ -48,7 +48,7 @@ type Node interface {
 // ScanCount is the COUNT for each SCAN of a [Node]: how many keys the server examines, including those
 // of other programs. A listing takes one round trip for this many keys, and each occupies the server for
 // a few milliseconds.
-const ScanCount = 8192
+const ScanCount = 5000
 
 // An Evaluator runs scripts. It is a [Node] or one of its connections.
 type Evaluator interface {
