@@ -21,6 +21,15 @@ func awaitPID(t *testing.T, dir, name string) string {
 	return words(t, filepath.Join(dir, name))[0]
 }
 
+// awaitStarted waits for the event "started" in the file "status". Until then pawl may not have told its
+// guard the command's group, although the command already runs.
+func awaitStarted(t *testing.T, dir string) {
+	t.Helper()
+	polltest.Until(t, "the event started", func() bool {
+		return strings.Contains(strings.Join(words(t, filepath.Join(dir, "status")), ""), `"started"`)
+	})
+}
+
 func TestSIGKILLToPawlKillsTheWholeJob(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
@@ -39,11 +48,12 @@ func TestSIGKILLToPawlKillsTheWholeJob(t *testing.T) {
 			dir := t.TempDir()
 			// The neighbour shares pawl's session, and belongs to another run.
 			script := `cd "$1"; (PAWL_HOLDER=other timeout 600 ` + endlessStep + ` neighbour &) >/dev/null 2>&1
-				exec pawl run --pgroup ` + test.group + ` k -c "$JOB" >/dev/null 2>&1`
+				exec pawl run --pgroup ` + test.group + ` --status-file status k -c "$JOB" >/dev/null 2>&1`
 			job := "setsid " + endlessStep + " daemon & " + test.wrapper + " " + endlessStep + " step; true"
 			run := startCommand(t, fileURL(t), exec.Command("env", "JOB="+job, "sh", "-c", script, "sh", dir))
 			step, daemon, neighbour := awaitPID(t, dir, "step"), awaitPID(t, dir, "daemon"), awaitPID(t, dir, "neighbour")
 			t.Cleanup(func() { _ = exec.Command("sh", "-c", `kill "$@"`, "sh", daemon, neighbour).Run() })
+			awaitStarted(t, dir)
 
 			target := run.cmd.Process.Pid
 			if test.toGroup {
@@ -84,9 +94,10 @@ func TestTheGuardNeedsNoShell(t *testing.T) {
 	}
 	dir := t.TempDir()
 	const script = `cd "$1"; cp /bin/sh shell; mount --bind /dev/null /bin/sh
-		exec pawl run k -- ./shell -c 'env -i sleep 600 & echo $! >step; wait' >/dev/null 2>&1`
+		exec pawl run --status-file status k -- ./shell -c 'env -i sleep 600 & echo $! >step; wait' >/dev/null 2>&1`
 	run := startCommand(t, fileURL(t), exec.Command("unshare", "--mount", "sh", "-c", script, "sh", dir))
 	step := awaitPID(t, dir, "step")
+	awaitStarted(t, dir)
 	_ = run.cmd.Process.Kill()
 	polltest.Until(t, "the end of the step", func() bool { return !alive(step) })
 }

@@ -8,7 +8,7 @@ from unittest import mock
 from stage import eventually
 from test_outcomes import begin_in_sqlite
 
-from pawlock import MemoryClient
+from pawlock import MemoryClient, PawlError, current_lease
 from pawlock._timers import TICK
 
 
@@ -49,6 +49,7 @@ class SkippedExit(unittest.TestCase):
                 self.assertEqual(len(kept), 1)
                 eventually(lambda: not self.client._keeper.blocks)
                 self.assertFalse(self.lock.locked() or self.client.mutex("a").locked())
+                self.assertRaises(PawlError, current_lease)
 
     def test_the_next_block_waits_instead_of_reporting_a_deadlock(self):
         with self.assertRaises(TimeLimit), self.lock:
