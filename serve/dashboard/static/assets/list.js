@@ -1,5 +1,5 @@
 // The table of the keys that are held.
-import { html, useEffect, useRef, useState } from "./preact.js";
+import { html, useEffect, useLayoutEffect, useRef, useState } from "./preact.js";
 import { Age, age, count, hostOf, Left, left, modeOf, nameOf, span, Who } from "./claim.js";
 import { link, useLive, visible } from "./live.js";
 
@@ -124,13 +124,21 @@ function Next({ lock: { next, waiting } }) {
 function Search({ where, go, found }) {
 	const [text, setText] = useState("");
 	const timer = useRef();
-	useEffect(() => setText(where.prefix || ""), [where.prefix]);
+	const searched = useRef(); // what this field has just put into the URL; more may have been typed since
+	useLayoutEffect(() => {
+		const prefix = where.prefix || "";
+		if (prefix !== searched.current) setText(prefix);
+		searched.current = undefined;
+	}, [where.prefix]);
 	useEffect(() => () => clearTimeout(timer.current), []);
 	const type = event => {
 		const prefix = event.target.value;
 		setText(prefix);
 		clearTimeout(timer.current);
-		timer.current = setTimeout(() => go({ ...where, prefix }, true), 150);
+		timer.current = setTimeout(() => {
+			if (prefix !== (where.prefix || "")) searched.current = prefix;
+			go({ ...where, prefix }, true);
+		}, 150);
 	};
 	return html`<form class="search" role="search" onSubmit=${event => event.preventDefault()}>
 		<label for="prefix">Search keys</label>
