@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/examples/cache
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270105134350-b0b06bbdaa12
+	github.com/pawlock/pawl v0.0.0-20270105170759-c3886d3fdb74
 	golang.org/x/sync v0.25.0
 )
 
