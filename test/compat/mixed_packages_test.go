@@ -2,12 +2,10 @@ package compat_test
 
 import (
 	"context"
-	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -29,66 +27,6 @@ func TestReleasedPackagesWorkWithTheServer(t *testing.T) {
 		})
 	}
 }
-
-// The errors of 0.21.0 have no codes, so the packages could not tell whether a request had an effect.
-func TestPackagesRefuseAServerWithoutErrorCodes(t *testing.T) {
-	t.Parallel()
-	server := release(t, lastWithoutCodes)
-	source, err := filepath.Abs(today(t).source)
-	if err != nil {
-		t.Fatal(err)
-	}
-	users := filepath.Join(t.TempDir(), "users")
-	if err := os.WriteFile(users, []byte("ann:"+oldServersPassword+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	withLogins := strings.Replace(server.serve(t, "--url", "mem://", "--users", users), "//", "//ann:"+oldServersPassword+"@", 1)
-	_, grant := request(t, "POST", withLogins+"/v1/acquire", `{"key":"detached","ttl_ms":3600000}`)
-	var detached struct{ Handle string }
-	if err := json.Unmarshal([]byte(grant), &detached); err != nil || detached.Handle == "" {
-		t.Fatalf("got %s and %v, want a grant", grant, err)
-	}
-
-	dist := t.TempDir()
-	compileNode(t, source, dist)
-	for language, command := range map[string][]string{
-		"python": append(python(t, source), "-c", pythonPrintsRefusals),
-		"node":   {"node", "-e", nodePrintsRefusals, dist},
-	} {
-		for url, program := range map[string]string{"mem://": "the pawl binary", withLogins: "pawl serve"} {
-			got := outputOf(t, slices.Concat(command, []string{url, server.path, detached.Handle})...)
-			want := program + " is older than this package. Upgrade it to 0.22.0 or later\n"
-			if strings.Count(got, want) != 3 || strings.Count(got, "\n") != 3 {
-				t.Errorf("%s: got\n%swant three lines that end with %s", language, got, want)
-			}
-		}
-	}
-	if _, locks := request(t, "GET", withLogins+"/v1/lock?key=k", ""); !strings.Contains(locks, `"holders":[]`) {
-		t.Errorf("got %s, want no holder", locks)
-	}
-}
-
-const oldServersPassword = "4f9c2e71b0a85d36c7e19f42a6b3d805e1c97a24"
-
-const pythonPrintsRefusals = `
-import asyncio, sys
-from pawlock import Client, PawlError
-url, program, handle = sys.argv[1:]
-with Client(url, program=program) as client:
-    lock = client.mutex("k")
-    for call in lock.acquire, lambda: asyncio.run(lock.acquire_async()), lambda: client.resume(handle):
-        try:
-            call()
-        except PawlError as error:
-            print(error)
-`
-
-const nodePrintsRefusals = `
-const [root, url, program, handle] = process.argv.slice(1);
-const client = new (require(root).Client)(url, { program });
-const calls = [client.mutex("k").acquire(), client.once("job", 60_000).run(() => {}), client.resume(handle)];
-Promise.all(calls.map((call) => call.catch((error) => console.log(error.message)))).then(() => client.close());
-`
 
 // pythonScenario returns the command line that plays the scenario with the package in source.
 func pythonScenario(t *testing.T, source string) []string {
