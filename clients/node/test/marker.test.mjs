@@ -95,3 +95,74 @@ test("close releases the marker after the lock", async (t) => {
   await s.client.close();
   assert.deepEqual(requests(s), ["release lock", "release marker"]);
 });
+
+const PAUSED = [503, { error: "Redis is in quarantine", paused_ms: 30_000 }];
+
+/** Lets ms pass while the server refuses new locks. `answers` replaces the response to an op. */
+async function pause(s, ms, answers = {}) {
+  const usual = { acquire: PAUSED, lock: [200], renew: [200], withdraw: [200] };
+  for (const end = s.now + ms; s.now < end; await s.pass(500)) {
+    for (await s.pass(); s.open.length > 0; await s.pass()) s.open[0].answer(...(answers[s.open[0].op] ?? usual[s.open[0].op]));
+  }
+}
+
+test("a resume keeps the lock alive until a pause ends", async (t) => {
+  const s = stage(t);
+  const outcome = s.outcome(s.client.resume(handle));
+  await pause(s, 131_000);
+  assert.deepEqual(requests(s).slice(-4), ["acquire marker", "lock marker", "renew lock", "acquire marker"]);
+  assert.match(s.warnings.join(), /^still waiting for .*in quarantine$/);
+  s.status = 200;
+  await s.answer(200);
+  assert.deepEqual(await outcome, ["done", 131_000]);
+});
+
+test("a resume gives up after the longest pause", async (t) => {
+  const s = stage(t);
+  const outcome = s.outcome(s.client.resume(handle));
+  await pause(s, 136_000);
+  assert.deepEqual([await outcome, requests(s).at(-1)], [["UnavailableError", 135_000], "withdraw marker"]);
+});
+
+for (const [name, lock] of [["another process has the marker", [200, { holders: [{ holder: "first" }] }]], ["the marker can't be read", [503]]]) {
+  test(`in a pause, the lock is not renewed if ${name}`, async (t) => {
+    const s = stage(t);
+    const outcome = s.outcome(s.client.resume(handle));
+    await pause(s, 2000, { lock });
+    await s.answer(423);
+    assert.deepEqual([await outcome, [...new Set(requests(s))]], [["LockHeldError", 2000], ["acquire marker", "lock marker"]]);
+  });
+}
+
+test("a lost lock ends the wait for a pause", async (t) => {
+  const s = stage(t);
+  const outcome = s.outcome(s.client.resume(handle));
+  await pause(s, 1000, { renew: [410] });
+  assert.deepEqual([await outcome, requests(s).at(-1)], [["LockLostError", 0], "withdraw marker"]);
+});
+
+for (const [name, end, error] of [["an abort", (_, controller) => controller.abort(), "AbortError"], ["close", (client) => client.close(), "PawlError"]]) {
+  test(`${name} ends the wait for a pause, and leaves the lock alone`, async (t) => {
+    const s = stage(t);
+    const controller = new globalThis.AbortController();
+    const outcome = s.outcome(s.client.resume(handle, { signal: controller.signal }));
+    await pause(s, 1000);
+    [s.status, s.sent] = [200, []];
+    void end(s.client, controller);
+    await s.pass(5000);
+    assert.deepEqual([await outcome, requests(s)], [[error, 1000], ["withdraw marker"]]);
+  });
+}
+
+for (const [name, holders, sent] of [["listed", [{ holder: fields.i }], ["lock"]], ["gone", [{ holder: "rival" }], ["lock", "renew"]]]) {
+  test(`a doubted lease that is renewed by hand sends ${sent.join(" and ")} if it is ${name}`, async (t) => {
+    const s = stage(t);
+    const lease = await resumed(s, { autoRenew: false });
+    lease.hurry();
+    await s.pass();
+    s.status = 410;
+    s.open[0].answer(200, { holders });
+    await s.pass();
+    assert.deepEqual([s.sent.map(({ op }) => op), lease.signal.aborted], [sent, name === "gone"]);
+  });
+}

@@ -16,6 +16,7 @@ MARKER_KEY = "pawl-resumed/3c779931111cefffc0b69a9194f79dd8"  # as in Go's TestT
 FIELDS = {"k": "k", "f": 7, "w": 1, "c": 1, "i": f"web/{'0' * 32}.1", "t": 30 * 10**9}
 FULL_HANDLE = "pawl1." + base64.urlsafe_b64encode(json.dumps(FIELDS).encode()).decode().rstrip("=")
 MARKER = GRANT["handle"]
+PAUSED = {"error": "Redis is in quarantine", "paused_ms": 30_000}
 
 
 class Handles(Stage):
@@ -114,6 +115,62 @@ class Marker(Stage):
             await task
         eventually(lambda: self.sent["release"])
         self.assertEqual(self.handles("release"), [MARKER])
+
+
+class Pause(Stage):
+    def setUp(self):
+        super().setUp()
+        self.patch("pawlock._resume.PAUSE_POLL", 0.001)
+        self.answers["renew"] = lambda _: (200, GRANT)
+        self.answers["lock"] = lambda _: (200, {"holders": []})
+
+    def pause(self, tries):
+        """Refuse the marker that often, with 10 s for each try."""
+        self.script("acquire", *[(10, 503, PAUSED)] * tries)
+
+    def renewed(self):
+        return [body["handle"] for body in self.sent["renew"]]
+
+    def test_a_resume_keeps_the_lock_alive_until_the_pause_ends(self):
+        self.pause(13)
+        self.client.resume(FULL_HANDLE)
+        self.assertEqual(self.renewed(), [FULL_HANDLE] * 13 + [MARKER, FULL_HANDLE])
+
+    async def test_so_does_resume_async(self):
+        self.pause(13)
+        await self.client.resume_async(FULL_HANDLE)
+        self.assertEqual(self.renewed(), [FULL_HANDLE] * 13 + [MARKER, FULL_HANDLE])
+
+    def test_a_resume_gives_up_after_the_longest_pause(self):
+        self.pause(20)
+        self.assertRaisesRegex(UnavailableError, "in quarantine", self.client.resume, FULL_HANDLE)
+        self.assertEqual((self.now, len(self.sent["withdraw"])), (140, 1))
+
+    def test_the_lock_is_renewed_only_if_its_marker_is_known_to_be_free(self):
+        for answer in (200, {"holders": [{"holder": "first"}]}), (503, {}):
+            self.answers["lock"] = lambda _, answer=answer: answer
+            self.script("acquire", (10, 503, PAUSED), (0, 423, {}))
+            self.assertRaises(LockHeldError, self.client.resume, FULL_HANDLE)
+        self.assertEqual(self.renewed(), [])
+
+    def test_a_lost_lock_ends_the_wait(self):
+        self.pause(13)
+        self.script("renew", (0, 410, {"reason": "expired"}))
+        self.assertRaises(LockLostError, self.client.resume, FULL_HANDLE)
+        self.assertEqual((self.now, len(self.sent["withdraw"])), (10, 1))
+
+    async def test_a_cancellation_ends_the_wait(self):
+        self.answers["acquire"] = lambda _: (503, PAUSED)
+        task = asyncio.create_task(self.client.resume_async(FULL_HANDLE))
+        await asyncio.to_thread(eventually, lambda: len(self.sent["renew"]) > 1)
+        task.cancel()
+        with self.assertRaises(asyncio.CancelledError):
+            await task
+        eventually(lambda: self.sent["withdraw"])
+
+        tries = len(self.sent["acquire"])
+        await asyncio.sleep(0.1)
+        self.assertEqual((len(self.sent["acquire"]), self.sent["release"]), (tries, []))
 
 
 class ResumedTwice(unittest.IsolatedAsyncioTestCase):
