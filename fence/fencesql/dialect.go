@@ -10,7 +10,7 @@ type Dialect string
 
 // The supported dialects.
 const (
-	PostgreSQL Dialect = "postgres" // 9.5 or later
+	PostgreSQL Dialect = "postgres" // 9.6 or later
 	MySQL      Dialect = "mysql"    // 5.7 or later, and MariaDB 10.3 or later
 	SQLite     Dialect = "sqlite"   // 3.35 or later
 )
