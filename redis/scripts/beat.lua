@@ -12,9 +12,9 @@
 -- Returns the time of this beat. It returns 0 if the client must greet: this is another master, the
 -- client is absent, or its last write is gone.
 
-local tickets, seen, stranger = ARGV[1], tonumber(ARGV[3]), nil
+local tickets, seen, unknownmaster = ARGV[1], tonumber(ARGV[3]), nil
 include 'roll/ticket.lua'
-if stranger or tonumber(redis.call('ZSCORE', KEYS[2], ARGV[2]) or 0) < seen then return 0 end
+if unknownmaster or tonumber(redis.call('ZSCORE', KEYS[2], ARGV[2]) or 0) < seen then return 0 end
 
 local time = redis.call('TIME')
 local now = math.max(time[1] * 1000000 + time[2], seen + 1)

@@ -27,7 +27,7 @@ func TestEvidenceForOneMasterDoesNotCountForAnother(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := new(Follower)
+				f := &Follower{listed: new(Listed)}
 				b := confirmed{witness: newWitness(Client{follower: f})}
 				b.witness.evidence.confirm(old, time.Now())
 				b.witness.evidence.confirm(next, time.Now())

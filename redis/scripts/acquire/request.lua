@@ -1,6 +1,6 @@
 -- Name the keys, the arguments and the reply codes, which the header of acquire.lua describes.
 
-local GRANTED, BLOCKED, TOO_LATE, QUARANTINED, STRANGER = 1, 0, -2, -3, -5
+local GRANTED, BLOCKED, TOO_LATE, QUARANTINED, UNKNOWN_MASTER = 1, 0, -2, -3, -5
 local call, format = redis.call, string.format
 
 -- Both the marker and the slot counter are optional, so the counter is recognized by its name.

@@ -1,10 +1,8 @@
-package redis
+package roll
 
 import (
 	"testing"
 	"time"
-
-	"github.com/pawlock/pawl/redis/internal/roll"
 )
 
 func TestWhichMasterCanVouchForALease(t *testing.T) {
@@ -20,8 +18,8 @@ func TestWhichMasterCanVouchForALease(t *testing.T) {
 		{"only the roll has moved", "old", true, time.Hour, true},
 		{"the roll has moved, and the lease is gone", "old", true, 0, false},
 	} {
-		a := &attendance{epoch: time.Now()}
-		if got := a.vouchesFor(c.owner, "new", c.apart, roll.Claim{TTL: time.Minute}, c.left); got != c.want {
+		r := &Client{epoch: time.Now()}
+		if got := r.vouchesFor(c.owner, "new", c.apart, Claim{TTL: time.Minute}, c.left); got != c.want {
 			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
 		}
 	}
