@@ -100,6 +100,7 @@ func (w *waiter) untilFinalTry(roundTrip time.Duration) time.Duration {
 
 // reportWaiting calls Observer.Waiting the first time that the key is known to be held.
 func (w *waiter) reportWaiting(held *HeldError) {
+	w.job.noteWait(held)
 	if w.reportedWaiting || held == nil {
 		return
 	}

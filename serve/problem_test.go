@@ -45,7 +45,7 @@ func TestAnErrorHasACodeAndASummaryWithoutAdviceToRetry(t *testing.T) {
 
 func TestACallerThatNeedsALaterAPIGetsNoLock(t *testing.T) {
 	h := newHandler(t, memory.New(nil), nil)
-	got := want(t, 400, h, "POST", "/v1/acquire", object{"key": "k", "api": 3})
+	got := want(t, 400, h, "POST", "/v1/acquire", object{"key": "k", "api": 4})
 	if text, _ := got["error"].(string); got["code"] != "invalid" || !strings.Contains(text, "upgrade pawl serve") {
 		t.Errorf("got %v, want advice to upgrade", got)
 	}

@@ -14,7 +14,7 @@ import (
 const longest = 10 * 365 * 24 * time.Hour
 
 // Of returns the period for a schedule's interval: how long a store with the traits t keeps the key
-// after a run has started.
+// for a run.
 //
 // A run starts a moment after its tick, so a key that is kept for the whole interval would often block
 // the next run. The period is a twelfth shorter. That also covers the day of 23 hours on which the
@@ -23,6 +23,20 @@ func Of(interval time.Duration, t driver.Traits) time.Duration {
 	slack := (interval / 12).Truncate(time.Millisecond)
 	period := interval - max(slack, t.LateExpiry)
 	return period.Truncate(t.TTLStep)
+}
+
+// leastAfterGrant is the shortest time for which "pawl once" retries an unavailable store.
+const leastAfterGrant = 6 * time.Second
+
+// AfterGrant returns what remains of period for a call that was granted after it had waited for the
+// store for the time late. That time counts towards the period, or an outage at one tick would cost
+// the next.
+//
+// Other machines may still be retrying the same tick. A sixth of the period therefore always remains,
+// and at least 6 s or the whole period.
+func AfterGrant(period, late time.Duration) time.Duration {
+	least := max(period/6, leastAfterGrant)
+	return min(period, max(period-late, least))
 }
 
 // Validate returns a [*driver.FieldError] that names field, unless a store with the traits t can keep

@@ -62,3 +62,23 @@ func TestOnlyAnUnfinishedRunIsAnOverrun(t *testing.T) {
 		}
 	}
 }
+
+func TestAWaitForTheStoreLeavesPartOfThePeriod(t *testing.T) {
+	const s = time.Second
+	for _, test := range []struct {
+		name               string
+		period, late, want time.Duration
+	}{
+		{"on time", 60 * s, 0, 60 * s},
+		{"late", 60 * s, 20 * s, 40 * s},
+		{"a sixth remains", 60 * s, 90 * s, 10 * s},
+		{"six seconds remain", 12 * s, 11 * s, 6 * s},
+		{"a short period stays whole", 4 * s, 3 * s, 4 * s},
+		{"a negative wait extends nothing", 60 * s, -s, 60 * s},
+		{"no period", 0, s, 0},
+	} {
+		if got := period.AfterGrant(test.period, test.late); got != test.want {
+			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
+		}
+	}
+}
