@@ -89,18 +89,3 @@ func TestARecordOutlastsItsClaimsAndTokens(t *testing.T) {
 		}
 	})
 }
-
-func TestHoldsAcceptsOnlyACurrentHolder(t *testing.T) {
-	s := newServer()
-	b := record.New(s, traits)
-	held, waits := acquire(t, b, mutex("k", time.Hour)), mutex("k", time.Hour)
-	waits.Queue = true
-	if _, err := b.Acquire(t.Context(), waits); !errors.Is(err, driver.ErrHeld) {
-		t.Fatalf("got %v, want a place in the queue", err)
-	}
-	for id, want := range map[string]error{held.ID: nil, waits.ID: driver.ErrLost, "another": driver.ErrLost} {
-		if err := record.Holds(s.records["k"].State, "k", id); !errors.Is(err, want) {
-			t.Errorf("%s: got %v, want %v", id, err, want)
-		}
-	}
-}

@@ -22,8 +22,8 @@ type stall struct {
 const slowCommit = 500 * time.Millisecond
 
 // dropStalled fails a request with ErrHeld if it has stalled for slowCommit, or for half of its
-// timeout. Such a stall means that the previous holder still has a transaction open, which blocks
-// the key (see sqlstore.Held). dropStalled returns the other requests.
+// timeout. Such a stall means that a transaction in the database blocks
+// the key. dropStalled returns the other requests.
 func (s *snapshot) dropStalled(batch []*request, clock time.Time) (others []*request) {
 	for _, r := range batch {
 		if r.stall.note(r.ctx, s) && (r.result.fresh || errors.Is(r.result.err, driver.ErrHeld)) {

@@ -49,7 +49,7 @@ func TestATransactionThatKeepsALockIsNamed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := sqlstore.Held(t.Context(), tx, sqlstore.PostgreSQL, lease); err != nil {
+		if _, err := tx.Exec("SELECT FROM pawl_lock FOR KEY SHARE"); err != nil {
 			t.Fatal(err)
 		}
 		force := "force-release k --yes --id " + lease.ID() + format

@@ -32,20 +32,17 @@ import (
 // Keep the wait well below the callers' deadline, or an overloaded key serves few of them in time.
 var wait, ttl, reportInterval = seconds("WAIT_SECONDS", "20"), seconds("TTL_SECONDS", "30"), seconds("REPORT_SECONDS", "10")
 
-// Without these timeouts, a process that freezes in its transaction blocks the next holder's fence.
-var setTimeouts = fmt.Sprintf(`SELECT set_config(name, '0', true) AS cleared, set_config(name, '%[1]dms', true)
-	FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout', 'tcp_user_timeout', 'lock_timeout']) name,
-		current_setting(name, true) setting
-	WHERE (CASE WHEN setting ~ '[a-z]' THEN setting ELSE setting || 'ms' END)::interval NOT BETWEEN '1ms' AND '%[1]dms'`, ttl.Milliseconds()/2)
-
 type service struct {
 	locks *pawl.Client
-	db    *pgxpool.Pool
+	guard *fencesql.PgxGuard[pgx.Tx]
 }
 
 func main() {
 	stopping, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	db := must(pgxpool.New(stopping, os.Getenv("DATABASE_URL")))
+	config := must(pgxpool.ParseConfig(os.Getenv("DATABASE_URL")))
+	// READ COMMITTED suffices here, because one key covers all rows that a transaction reads and writes.
+	config.ConnConfig.RuntimeParams["default_transaction_isolation"] = "read committed"
+	db := must(pgxpool.NewWithConfig(stopping, config))
 	defer db.Close()
 	store := must(storeurl.Open(cmp.Or(os.Getenv("REDIS_URL"), "redis://localhost:6379"), goredis.Opener()))
 	defer store.Close()
@@ -53,7 +50,7 @@ func main() {
 	prometheus.MustRegister(metrics)
 	locks := must(pawl.New(metrics.Backend(store), &pawl.Options{TTL: ttl, Observer: metrics.Observer(nil)}))
 	defer locks.Close() // releases all locks, so it must come after Shutdown
-	s := service{locks, db}
+	s := service{locks, fencesql.NewPgx(db)}
 
 	// Use migrations in a real service. The advisory lock keeps processes from creating the tables
 	// concurrently. It is PostgreSQL's own, so the service also starts while Redis is in quarantine.
@@ -85,7 +82,9 @@ func (s service) increment(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var value int
-	err = s.fenced(r.Context(), fmt.Sprint("counter/", id), func(ctx context.Context, tx pgx.Tx) error {
+	// MaxHold limits hung work, and PostgreSQL ends the transaction of a process that is frozen for that long.
+	lock := s.locks.With(pawl.Options{Wait: wait, MaxHold: ttl}).Mutex(fmt.Sprint("counter/", id))
+	err = s.guard.Transact(r.Context(), lock, func(ctx context.Context, tx pgx.Tx) error {
 		err := tx.QueryRow(ctx, "SELECT value FROM counter WHERE id = $1", id).Scan(&value)
 		if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 			return err
@@ -108,43 +107,6 @@ func (s service) increment(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// fenced keeps the order: lock, begin, fence, read, write, commit, release. It returns nil if the commit succeeded,
-// and a lock error only if nothing was committed.
-func (s service) fenced(ctx context.Context, key string, work func(context.Context, pgx.Tx) error) (err error) {
-	lock := s.locks.With(pawl.Options{Wait: wait, MaxHold: 2 * ttl}).Mutex(key) // MaxHold limits hung work
-	acquire := lock.Acquire
-	if wait == 0 {
-		acquire = lock.TryAcquire
-	}
-	lease, err := acquire(ctx) // a caller that hangs up stops waiting
-	if err != nil {
-		return err
-	}
-	committing := false
-	defer func() {
-		releaseErr := lease.Release(ctx)
-		if !committing { // a fenced commit is valid even if the lock was lost
-			err = errors.Join(err, releaseErr)
-		}
-	}()
-
-	ctx = lease.Context(context.WithoutCancel(ctx)) // cancelled if the lock is lost, but not if the caller hangs up
-	// READ COMMITTED suffices here, because one key covers all rows that a transaction reads and writes.
-	tx, err := s.db.BeginTx(ctx, pgx.TxOptions{BeginQuery: "BEGIN ISOLATION LEVEL READ COMMITTED; " + setTimeouts})
-	if err != nil {
-		return err
-	}
-	defer tx.Rollback(ctx)
-	if err := fencesql.CheckPgx(ctx, tx, key, lease.Token()); err != nil {
-		return err
-	}
-	if err := cmp.Or(work(ctx, tx), lease.Check(0)); err != nil {
-		return err
-	}
-	committing = true
-	return tx.Commit(context.WithoutCancel(ctx)) // an interrupted commit can still succeed, so wait for its result
-}
-
 // writeReports runs in every process. With half of its short interval, even a start that is seconds late blocks no run.
 func (s service) writeReports(stopping context.Context) {
 	for {
@@ -154,8 +116,8 @@ func (s service) writeReports(stopping context.Context) {
 		case <-time.After(time.Until(time.Now().Truncate(reportInterval).Add(reportInterval))):
 		}
 		once := s.locks.With(pawl.Options{MaxHold: time.Minute}).Once("report", reportInterval/2)
-		if _, err := once.Do(context.Background(), func(ctx context.Context, _ *pawl.Lease) error {
-			_, err := s.db.Exec(ctx, "INSERT INTO report (counters) SELECT count(*) FROM counter")
+		if _, err := s.guard.TransactOnce(context.Background(), once, func(ctx context.Context, tx pgx.Tx) error {
+			_, err := tx.Exec(ctx, "INSERT INTO report (counters) SELECT count(*) FROM counter")
 			return err
 		}); err != nil {
 			log.Print("ERROR ", err)

@@ -9,8 +9,7 @@
 //	})
 //
 // If you have a transaction with your own conditions, add the result of [Guard.Check] to it. The
-// locks may be in any store. If they are in the same etcd cluster as the data, you can use
-// etcd.Held instead, a condition that needs no stored tokens.
+// locks may be in any store.
 package fenceetcd
 
 import (

@@ -12,14 +12,31 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 )
 
-// faultTTL leaves a transaction, which may idle for half of it, enough time for a freeze of 3 s.
+// faultTTL is also the services' maximum hold. It leaves enough time for a freeze of 3 s.
 const faultTTL = 10 * time.Second
 
-// Lines of examples/gohttp that the tests replace.
+// goWithoutTransact returns the replacements that make examples/gohttp run body under Lock.Do,
+// instead of calling Transact.
+func goWithoutTransact(body string) []string {
+	return []string{
+		"s.guard.Transact(", "s.byHand(",
+		"type service struct {", "type service struct {\ndb *pgxpool.Pool",
+		"service{locks,", "service{db, locks,",
+		"func respond(", `func (s service) byHand(ctx context.Context, lock *pawl.Lock, work func(context.Context, pgx.Tx) error) error {
+	return lock.Do(ctx, func(ctx context.Context, lease *pawl.Lease) error {
+		` + body + `
+	})
+}
+
+func respond(`,
+	}
+}
+
 const (
-	goFence   = "fencesql.CheckPgx(ctx, tx, key, lease.Token())"
-	goContext = "ctx = lease.Context(context.WithoutCancel(ctx))"
-	goCommit  = "tx.Commit(context.WithoutCancel(ctx))"
+	goUnfenced = "return pgx.BeginFunc(ctx, s.db, func(tx pgx.Tx) error { return work(ctx, tx) })"
+	goFenced   = `return pgx.BeginFunc(ctx, s.db, func(tx pgx.Tx) error {
+	return cmp.Or(fencesql.CheckPgx(ctx, tx, lease.Key(), lease.Token()), work(ctx, tx))
+})`
 )
 
 // The ways in which a service can fail a case.
@@ -39,11 +56,11 @@ var faultCases = []struct {
 	replacements []string
 	want         error
 }{
-	{"hang-ups", hangUpDuringTheCommit, "gohttp", []string{goFence, "error(nil)", goContext, "", goCommit, "tx.Commit(ctx)"}, errLostUpdate},
-	{"restart", restartRedis, "gohttp", []string{"if !committing {", "if !committing || err == nil {"}, errResponse},
-	{"slow commit", loseTheLockDuringTheCommit, "gohttp", []string{goCommit, "tx.Commit(ctx)"}, errResponse},
+	{"hang-ups", hangUpDuringTheCommit, "gohttp", goWithoutTransact(goUnfenced), errLostUpdate},
+	{"restart", restartRedis, "gohttp", goWithoutTransact("ctx = context.WithoutCancel(ctx)\n" + goFenced), errResponse},
+	{"slow commit", loseTheLockDuringTheCommit, "gohttp", goWithoutTransact(goFenced), errResponse},
 	{name: "failed commit", run: failTheCommitAfterALoss},
-	{"freeze", freezeBetweenStatements, "gohttp", []string{"'idle_in_transaction_session_timeout', 'transaction_timeout', ", ""}, errBlocked},
+	{"freeze", freezeBetweenStatements, "gohttp", []string{", MaxHold: ttl", ""}, errBlocked},
 	{"metrics", scrapeAllWorkers, "fastapi", []string{`"PROMETHEUS_MULTIPROC_DIR" in os.environ`, "False"}, errMetrics},
 }
 
@@ -181,7 +198,7 @@ func testLossCancelsTheStatement(t *testing.T, e example) {
 // testGoStartPage adds the lines that the page teaches to the unfenced control of the hang-ups.
 func testGoStartPage(t *testing.T, e example) {
 	taught := blocks(t, "start/go.md", "go", "ctx = ")[0]
-	e = e.edited(t, goFence, "error(nil)", goContext, taught, goCommit, "tx.Commit(ctx)")
+	e = e.edited(t, goWithoutTransact(taught+"\n"+goUnfenced)...)
 	must(t, hangUpDuringTheCommit(startFaultRun(t, e)))
 }
 

@@ -151,7 +151,11 @@ func testExample(t *testing.T, e example) {
 	testShutdownDuringARequest(d, a, 3)
 
 	// The client may notice an expiry before the fence does.
-	late = startLateWriter(d, "TTL_SECONDS=5", "WAIT_SECONDS=0")
+	wait := "WAIT_SECONDS=0"
+	if e.name == "gohttp" { // in Go, 0 means no limit
+		wait = "WAIT_SECONDS=4"
+	}
+	late = startLateWriter(d, "TTL_SECONDS=5", wait)
 	if response, value := late.write("increment", 4, b, func(int) {}); !strings.HasPrefix(response, "503 ") || value != 2 {
 		t.Errorf("after an expiry: got the response %q and the value %d, want 503 and 2", response, value)
 	}

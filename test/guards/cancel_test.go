@@ -8,34 +8,25 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/fence/fencesql"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
-	"github.com/pawlock/pawl/sqlstore"
 )
 
 func TestOnlyATransactionThatEndedEarlyWarnsOfUnguardedWrites(t *testing.T) {
 	source := "root@tcp(" + testserver.StartMariaDB(t).Addr + ")/test"
 	d := ready(t, &database{dialect: fencesql.MySQL, open: func() *sql.DB { return connect(t, "mysql", source) }})
 	db := d.open()
-	must(t, sqlstore.Migrate(t.Context(), db, sqlstore.MySQL))
-	backend := sqlstore.New(db, sqlstore.MySQL)
-	defer backend.Close()
-	client, err := pawl.New(backend, &pawl.Options{TTL: time.Hour})
-	must(t, err)
-	defer client.Close()
-	lease, err := client.Mutex("k").Acquire(t.Context())
-	must(t, err)
+	client := memoryClient(t)
 
 	for name, transact := range map[string]func(context.Context, *sql.DB, func(*sql.Tx) error) error{
 		"Transact": func(ctx context.Context, db *sql.DB, write func(*sql.Tx) error) error {
-			return sqlstore.Transact(ctx, db, sqlstore.MySQL, lease, nil, write)
+			return fencesql.New(db, fencesql.MySQL).Transact(ctx, client.Mutex("k"), func(_ context.Context, tx *sql.Tx) error { return write(tx) })
 		},
 		"Guard": func(ctx context.Context, db *sql.DB, write func(*sql.Tx) error) error {
-			return fencesql.New(db, fencesql.MySQL).Do(ctx, "r", lease.Token(), func(ctx context.Context) error {
+			return fencesql.New(db, fencesql.MySQL).Do(ctx, "r", pawl.Token{Key: "k", Number: 1}, func(ctx context.Context) error {
 				tx, _ := fencesql.TxFromContext(ctx)
 				return write(tx)
 			})
@@ -66,8 +57,8 @@ func TestOnlyATransactionThatEndedEarlyWarnsOfUnguardedWrites(t *testing.T) {
 			ctx, cancel = context.WithCancel(t.Context())
 			cancelling := sql.OpenDB(cancellingConnector{db.Driver(), source, cancel})
 			defer cancelling.Close()
-			if err := transact(ctx, cancelling, changeSchema); !warns(err) || ctx.Err() == nil {
-				t.Errorf("after an implicit commit and a cancellation (%v): got %v, want the warning", ctx.Err(), err)
+			if err := transact(ctx, cancelling, changeSchema); !warns(err) || ctx.Err() == nil || errors.Is(err, context.Canceled) {
+				t.Errorf("after an implicit commit and a cancellation (%v): got %v, want the warning alone", ctx.Err(), err)
 			}
 		})
 	}

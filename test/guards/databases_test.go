@@ -162,7 +162,7 @@ func execute(t *testing.T, db *sql.DB, statement string) int64 {
 	return rows
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

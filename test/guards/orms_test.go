@@ -17,8 +17,8 @@ import (
 	"github.com/pawlock/pawl/fence/fencesql"
 )
 
-// CheckPgx and the GORM function in docs/guides/fencing-more.md share their marks with a Guard.
-func TestTheDocumentFencesGORMAndPgx(t *testing.T) {
+// Check in a transaction that GORM has begun, and CheckPgx, share their marks with a Guard.
+func TestTransactionsOfGORMAndPgxAreFenced(t *testing.T) {
 	const key = "a'b ? $1 %25 ü\x00"
 	errRollback := errors.New("roll back")
 	for name, transact := range map[string]transactor{"GORM": inGORM(false), "GORM with PrepareStmt": inGORM(true), "pgx": inPgx} {
@@ -53,15 +53,6 @@ func TestTheDocumentFencesGORMAndPgx(t *testing.T) {
 			}
 		})
 	}
-	t.Run("GORM outside a transaction", func(t *testing.T) {
-		orm, err := gorm.Open(gormpostgres.New(gormpostgres.Config{Conn: emptyPostgres(t)}))
-		if err == nil {
-			err = fenceGORM(orm, "invoice/42", pawl.Token{Key: key, Number: 1})
-		}
-		if !errors.Is(err, gorm.ErrInvalidTransaction) {
-			t.Errorf("got %v, want ErrInvalidTransaction", err)
-		}
-	})
 }
 
 func TestPgxFencesUnrelatedKeysAtSerializable(t *testing.T) {

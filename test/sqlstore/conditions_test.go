@@ -2,12 +2,10 @@ package sqlstore_test
 
 import (
 	"bytes"
-	"database/sql"
 	"fmt"
 	"testing"
 	"time"
 
-	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/record"
 	"github.com/pawlock/pawl/sqlstore"
@@ -55,19 +53,15 @@ func conditions(t *testing.T, d *database, key string) {
 		swap("a write after these", second, soon, true)
 	}
 
-	b := d.backend(db)
-	held := acquire(t, b, mutex(key, time.Hour))
-	want(t, "another claim's transaction", sqlstore.Transact(ctx, db, d.dialect, unaware{mutex(key, time.Hour)}, nil, func(*sql.Tx) error { return nil }), driver.ErrLost)
 	if d.dialect == sqlstore.SQLite {
 		return // SQLite allows only one writing transaction
 	}
+	held := acquire(t, d.backend(db), mutex(key, time.Hour))
 	r, err := store.Load(ctx, key)
 	want(t, "load", err, nil)
-	want(t, "a transaction", sqlstore.Transact(ctx, db, d.dialect, unaware{held}, nil, func(*sql.Tx) error {
-		version, _, err := store.Swap(ctx, key, r.Version, record.Write{State: []byte(key), Until: soon, Grants: true})
-		if version != "" {
-			t.Errorf("%s: a grant is written beside a transaction", key)
-		}
-		return err
-	}), nil)
+	block(t, db, d.dialect, key, held.ID)
+	version, _, err := store.Swap(ctx, key, r.Version, record.Write{State: []byte(key), Until: soon, Grants: true})
+	if version != "" || err != nil {
+		t.Errorf("%s: got the version %q and %v, want no grant beside a transaction", key, version, err)
+	}
 }

@@ -81,10 +81,6 @@ func decidesNothing(t *testing.T, d *database, replica string, gone driver.Claim
 			{"a release", func() error { return b.Release(ctx, held) }},
 			{"a withdrawal", func() error { return b.Release(ctx, driver.Claim{Key: held.Key, ID: held.ID}) }},
 			{"a forced release", func() error { return b.Revoke(ctx, held.Key, held.ID, driver.Notice{Force: true}) }},
-			{"a transaction", func() error { return sqlstore.Transact(ctx, db, d.dialect, unaware{held}, nil, nil) }},
-			{"a late transaction", func() error {
-				return sqlstore.Transact(ctx, db, d.dialect, unaware{gone}, nil, func(*sql.Tx) error { return nil })
-			}},
 		} {
 			if err := c.send(); !errors.Is(err, driver.ErrRefused) || errors.Is(err, driver.ErrLost) {
 				t.Errorf("%s: got %v, want ErrRefused", c.what, err)
@@ -137,7 +133,6 @@ func TestAServerWithInnoDBReadOnlyDecidesNothing(t *testing.T) {
 		"a key that it has as held": try(t, b, mutex(held.Key, time.Hour)),
 		"a claim that it lacks":     renewed,
 		"a write":                   swapped,
-		"a transaction":             sqlstore.Transact(ctx, db, d.dialect, unaware{later}, nil, nil),
 	} {
 		if !errors.Is(err, driver.ErrRefused) {
 			t.Errorf("%s: got %v, want ErrRefused", what, err)

@@ -118,15 +118,4 @@ func operationsOfMySQL(t *testing.T, daily *database) {
 			t.Errorf("the time is from %v before the row was read", unlocked.Sub(r.Now))
 		}
 	})
-	t.Run("ATransactionEndsEarly", func(t *testing.T) {
-		held := acquire(t, sqlstore.New(db, d), mutex("early", time.Minute))
-		err := sqlstore.Transact(ctx, db, d, unaware{held}, nil, func(tx *sql.Tx) error {
-			_, err := tx.Exec("CREATE TABLE early (n int)")
-			want(t, "create", err, nil)
-			return nil
-		})
-		if err == nil {
-			t.Error("got no error")
-		}
-	})
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/storetest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
-	"github.com/pawlock/pawl/sqlstore"
 )
 
 // keepLocks acquires a lock through each of dbs, and calls change to switch the primary while their
@@ -79,7 +78,7 @@ func awaitSynced(t *testing.T, node *testserver.Database) {
 	eventually(t, openMySQL(t, node, "test", ""), "SELECT variable_value = 'Synced' FROM information_schema.global_status WHERE variable_name = 'wsrep_local_state_comment'")
 }
 
-func TestGaleraHasOneHolderAndRefusesHeld(t *testing.T) {
+func TestGaleraHasOneHolder(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.StartGalera(t)
 	awaitSynced(t, nodes[1])
@@ -99,9 +98,6 @@ func TestGaleraHasOneHolderAndRefusesHeld(t *testing.T) {
 		}
 		want(t, "one node", errs[winner], nil)
 		want(t, "the other node", errs[1-winner], driver.ErrHeld)
-		for _, db := range dbs {
-			want(t, "Transact", sqlstore.Transact(t.Context(), db, d.dialect, unaware{claims[winner]}, nil, nil), driver.ErrUnsupported)
-		}
 		want(t, "release", d.backend(dbs[winner]).Release(t.Context(), claims[winner]), nil)
 	}
 

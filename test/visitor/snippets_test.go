@@ -28,7 +28,7 @@ func TestTheCodeInTheDocumentsIsTested(t *testing.T) {
 		t.Fatal(err)
 	}
 	var guides []string
-	for name := range strings.FieldsSeq("fencing.md fencing-more.md metrics.md overload.md recipes.md") {
+	for name := range strings.FieldsSeq("../start/go.md fencing.md fencing-more.md metrics.md overload.md recipes.md") {
 		guides = append(guides, filepath.Join(repo, "docs/guides", name))
 	}
 	for _, doc := range slices.Concat(adapters, guides) {
@@ -39,6 +39,9 @@ func TestTheCodeInTheDocumentsIsTested(t *testing.T) {
 		found := 0
 		for _, b := range blocks(text) {
 			if b.lang != "go" || b.mark == "<!-- run by test/clients -->" { // That package compiles the block itself.
+				continue
+			}
+			if strings.Contains(b.mark, "of terminal") { // a file of a start page, which its terminal runs
 				continue
 			}
 			found++

@@ -39,6 +39,7 @@ func followPage(t *testing.T, repo, name string, env []string, redis *testserver
 				t.Errorf("line %d: .ci/run does not run %q", b.line, text)
 			}
 		case marked(`run by test/clients`): // see testGoStartPage
+		case marked(`run by test/guards`): // see TestTheCodeInTheDocumentsIsTested
 		case marked(`run as a function`): // see TestTheGoSampleOfTheReadmeRuns
 		case marked(`terminal (\d)`):
 			in(m[1]).run(text)

@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/fence/fencesql"
+	"github.com/pawlock/pawl/file"
 	"github.com/pawlock/pawl/internal/testkit/storetest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
-	"github.com/pawlock/pawl/sqlstore"
 )
 
 // With LATEWRITE set, the test binary runs as the latewrite command.
@@ -67,20 +67,6 @@ func TestTheLateWriteOfAPausedWorker(t *testing.T) {
 	}
 }
 
-// If the lock and the account are in the same database, no fencing token is needed.
-func TestTheLateWriteBesideItsLock(t *testing.T) {
-	url, set, balance := startPostgres(t)
-	for name, pause := range map[string]func(*testing.T, string, string, ...string) (int, string){
-		"while another wrote": pausedWhileAnotherWrites, "until another had read": pausedUntilAnotherHasRead,
-	} {
-		set(100)
-		code, out := pause(t, url, "")
-		if got := balance(); code != 79 || !strings.Contains(out, "refused") || got != "105" {
-			t.Errorf("paused %s: the balance is %s, and the late worker ended with %d; want 105 and a refusal:\n%s", name, got, code, out)
-		}
-	}
-}
-
 // pausedWhileAnotherWrites starts a worker that adds 10, and stops it after it has read the balance.
 // It lets another worker add 5, and continues the first. It returns the first worker's exit code and
 // output.
@@ -106,7 +92,7 @@ func pausedUntilAnotherHasRead(t *testing.T, url, locks string, flags ...string)
 }
 
 // overtaken returns a stopped worker whose lease has expired, and the next holder. Both have read the
-// balance. The locks are in the directory locks, or in the account's database if locks is "".
+// balance. The locks are in the directory locks.
 //
 // The first worker's TTL is an hour. That way a stall can't expire its lease before it has read, and
 // it is not stopped in the middle of a renewal, which would block the store.
@@ -115,18 +101,14 @@ func overtaken(t *testing.T, url, locks string, flags []string) (first, other *w
 	flags = slices.Concat([]string{"-account", url, "-locks", locks, "-ttl", "1h"}, flags)
 	first = startWorker(t, append(flags, "-add", "10")...)
 	first.stop()
-	shortenLease(t, url, locks)
+	shortenLease(t, locks)
 	return first, startWorker(t, append(flags, "-add", "5")...)
 }
 
 // shortenLease renews the claim on the account with a very short TTL, so that it expires.
-func shortenLease(t *testing.T, url, locks string) {
+func shortenLease(t *testing.T, locks string) {
 	t.Helper()
-	acc, err := openAccount(url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	store, err := openLocks(locks, acc)
+	store, err := file.New(locks)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -210,7 +192,6 @@ func startPostgres(t *testing.T) (string, func(int), func() string) {
 	}
 	exec("DROP SCHEMA public CASCADE; CREATE SCHEMA public") // the tests share the server, one at a time
 	exec(fencesql.Migration(fencesql.PostgreSQL))
-	exec(sqlstore.Migration(sqlstore.PostgreSQL))
 	exec("CREATE TABLE account (balance int)")
 	exec("INSERT INTO account VALUES (0)")
 	return url, func(balance int) { exec("UPDATE account SET balance = $1", balance) }, func() (balance string) {

@@ -3,16 +3,12 @@
 //
 //	latewrite -account postgres://... -locks DIR -add 10
 //	latewrite -account redis://...    -locks DIR -add 10 -pause
-//	latewrite -account postgres://...            -add 10 -pause
 //
 // With -pause, it waits for a line on standard input after it has read the balance. Stop the process
 // there (kill -STOP), let another worker add to the same account, and continue the first (kill -CONT).
 // It then writes a sum that is based on a stale balance. The account's guard rejects that write, even
 // if the other worker has only read the balance so far. With -unguarded there is no guard, and one
 // update is lost.
-//
-// Without -locks, the lock is in the account's database. Then no guard or token is needed, because the
-// transaction that writes also checks the lock.
 package main
 
 import (
@@ -26,10 +22,8 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
-	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/fence"
 	"github.com/pawlock/pawl/file"
-	"github.com/pawlock/pawl/sqlstore"
 )
 
 // An account is the resource that the lock protects. set and setGuarded write the same data.
@@ -42,7 +36,7 @@ type account interface {
 
 func main() {
 	url := flag.String("account", "", "`URL` of the account: postgres:// or redis://")
-	locks := flag.String("locks", "", "`directory` of the locks; without it they are in the database of the account")
+	locks := flag.String("locks", "", "`directory` of the locks")
 	ttl := flag.Duration("ttl", time.Second, "how long a lease lasts that is not renewed")
 	add := flag.Int("add", 0, "`amount` to add")
 	pause := flag.Bool("pause", false, "wait for a line of input before the write")
@@ -65,7 +59,7 @@ func work(url, locks string, ttl time.Duration, add int, pause, unguarded bool) 
 	if err != nil {
 		return err
 	}
-	store, err := openLocks(locks, acc)
+	store, err := file.New(locks)
 	if err != nil {
 		return err
 	}
@@ -78,9 +72,6 @@ func work(url, locks string, ttl time.Duration, add int, pause, unguarded bool) 
 		return err
 	}
 	fmt.Println("acquired", lease.Token())
-	if locks == "" {
-		acc = &lockedAccount{acc.(*postgresAccount), lease}
-	}
 	held := lease.Context(ctx)
 	if !unguarded { // otherwise a stale holder could write between our read and our write
 		if err := acc.raise(held); err != nil {
@@ -114,16 +105,6 @@ func work(url, locks string, ttl time.Duration, add int, pause, unguarded bool) 
 		return err
 	}
 	return client.Close()
-}
-
-func openLocks(dir string, acc account) (driver.Backend, error) {
-	if dir != "" {
-		return file.New(dir)
-	}
-	if acc, ok := acc.(*postgresAccount); ok {
-		return sqlstore.New(acc.db, sqlstore.PostgreSQL), nil
-	}
-	return nil, errors.New("name the directory of the locks with -locks: only a postgres:// account can have them beside it")
 }
 
 func openAccount(url string) (account, error) {

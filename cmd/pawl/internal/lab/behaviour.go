@@ -31,7 +31,6 @@ func RunClient(args []string) error {
 	expire := func(ctx context.Context, rdb *goredis.Client) error { return rdb.Expire(ctx, key, long).Err() }
 	behave, ok := map[string]func(*puppet) error{
 		"pawl":   worksWithPawl,
-		"held":   writesWithHeld,
 		"setnx":  locksInSteps("DEL when it is done", remove),
 		"expire": locksInSteps("EXPIRE next", expire),
 		"getset": asksByOverwriting,

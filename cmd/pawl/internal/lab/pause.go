@@ -21,11 +21,6 @@ func pauses() []Scenario {
 			play: func(s *stage) { paused(s, s.anyPlace(), new(fence.Memory)) },
 		},
 		{
-			Name: "paused-held", Title: "The holder is paused between checking its lease and writing, and the lock is in the same database", Store: "SQLite",
-			Guarantee: "Fencing", Predicted: []Anomaly{TwoHolders, StaleRefused},
-			play: pausedHeld,
-		},
-		{
 			Name: "paused-etcd", Title: "The holder is paused between checking its etcd lease and writing", Store: "etcd",
 			Guarantee: "Fencing", Predicted: []Anomaly{TwoHolders, LostUpdate},
 			play: func(s *stage) { paused(s, s.etcd(), nil) },

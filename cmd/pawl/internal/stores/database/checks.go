@@ -66,7 +66,7 @@ both lock tables to each replica, or replication stops at the first missing row.
 The result is unknown if there is a sign of a disconnected replica: an unused replication slot, a name in synchronous_standby_names, a standby in the
 URL, or semi-synchronous replication. The doctor can't detect a replica that has left no such sign.
 
-Alternatively, make the database reject a former holder's writes with sqlstore.Held (docs/guides/fencing-more.md).`},
+Alternatively, make the database reject a former holder's writes with a fenced transaction (docs/guides/fencing.md).`},
 
 		{ID: sqlConnections, What: "the server can accept more connections", Text: `
 The server rejects connections beyond max_connections. Any process that has to reconnect then can't acquire, renew or release a lock. Each pawl run uses
