@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 	"iter"
+	"sync/atomic"
 	"time"
 )
 
@@ -35,6 +36,11 @@ type Node interface {
 	// ReloadSlots makes the library reload that slot map in the background. It does nothing if the
 	// node is not a cluster.
 	ReloadSlots()
+
+	// KeysRenamed returns the node's flag, the same in each call, which says that a hook on its client
+	// renames keys. The node and its backends may set it. While it is set, the node sends no batches,
+	// because a batch may skip the hook.
+	KeysRenamed() *atomic.Bool
 
 	// Subscribe opens a connection that is subscribed to channel. In a cluster it connects to the
 	// server named by home, a result of Home, and fails if the channel has moved to another server.

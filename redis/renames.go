@@ -23,19 +23,8 @@ type renames struct {
 	connAgrees atomic.Bool  // a dedicated connection renames keys as the node does
 }
 
-// A hookedNode is a [Node] on a client that may have hooks. It sends no batches while its flag is set,
-// which all its backends share. It may also set the flag itself.
-type hookedNode interface{ KeysRenamed() *atomic.Bool }
-
 // returnName is the argument that asks rights.lua for the lock's name.
 const returnName = 1
-
-func renamedFlag(node Node) *atomic.Bool {
-	if hooked, ok := node.(hookedNode); ok {
-		return hooked.KeysRenamed()
-	}
-	return new(atomic.Bool)
-}
 
 // compare notes the name of a lock as the backend has sent it, and as the server has received it.
 func (r *renames) compare(sent, received string) {

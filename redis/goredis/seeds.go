@@ -5,7 +5,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
-	"github.com/pawlock/pawl/redis/internal/redisurl"
+	"github.com/pawlock/pawl/redis/internal/hosts"
 )
 
 // skipFrozen is a hook on the client of one cluster node. go-redis asks the nodes for the slot map
@@ -14,7 +14,7 @@ import (
 type skipFrozen struct {
 	commandHook
 	addr   string
-	listed *redisurl.Listed
+	listed *hosts.Listed
 }
 
 // ProcessHook implements goredis.Hook.

@@ -14,7 +14,9 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/pawlock/pawl/internal/opening"
+	"github.com/pawlock/pawl/redis/internal/hosts"
 	"github.com/pawlock/pawl/redis/internal/redisurl"
+	"github.com/pawlock/pawl/redis/internal/sentinel"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -52,8 +54,8 @@ func dialURL(u *storeurl.URL) (redisurl.Client, error) {
 		return rueidis.AuthCredentials{Username: user, Password: password}, err
 	}
 	toSentinel := new(tls.Config) // a marker, by which DialCtxFn recognises that it is dialling a sentinel
-	network, connect := "tcp", redisurl.Dialer(u, o.TLSConfig, o.Dialer.Timeout)
-	var follower *redisurl.Follower
+	network, connect := "tcp", hosts.Dialer(u, o.TLSConfig, o.Dialer.Timeout)
+	var follower *sentinel.Follower
 	switch u.Kind().Name {
 	case redisurl.Cluster:
 		return redisurl.Client{}, errCluster
@@ -63,7 +65,7 @@ func dialURL(u *storeurl.URL) (redisurl.Client, error) {
 			connect = o.Dialer.DialContext
 		}
 	case redisurl.Sentinel:
-		follower = redisurl.NewFollower(u, redisurl.NewListed(withKeepAlive(*u, o.Dialer), o.TLSConfig, o.Dialer.Timeout))
+		follower = sentinel.NewFollower(u, hosts.NewListed(withKeepAlive(*u, o.Dialer), o.TLSConfig, o.Dialer.Timeout))
 		connect = follower.Dial
 		o.Sentinel = rueidis.SentinelOption{MasterSet: u.Path, Dialer: o.Dialer, TLSConfig: toSentinel}
 	}
@@ -85,7 +87,7 @@ func dialURL(u *storeurl.URL) (redisurl.Client, error) {
 	}
 	l := &lazy{option: o}
 	n := newNode(l.get)
-	return follower.Wrap(redisurl.Client{Node: n, Info: n.info, Closer: l}), nil
+	return redisurl.Client{Node: n, Info: n.info, Closer: l, Follower: follower}, nil
 }
 
 // withKeepAlive returns a copy of u whose idle connections survive a network cut of less than 8 s,

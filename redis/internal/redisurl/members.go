@@ -1,11 +1,12 @@
 package redisurl
 
 import (
-	"errors"
 	"io"
 	"slices"
 	"strings"
 
+	"github.com/pawlock/pawl/redis/internal/resp"
+	"github.com/pawlock/pawl/redis/internal/sentinel"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -16,79 +17,40 @@ import (
 //
 // Nothing simpler identifies a store: a cluster has no ID, and sentinels name different masters
 // during a failover.
-type members []string
-
-var errLogin = errors.New("the host rejected the credentials")
+type members = []string
 
 // askMembers requests the member list over conn, which is a connection to one of the hosts of u.
 func askMembers(conn io.ReadWriter, u *storeurl.URL) (members, error) {
 	if u.Kind().Name == Sentinel {
-		v, err := askSentinel(conn, u)
-		return v.members, err
+		return sentinel.AskMembers(conn, u)
 	}
 	user, password, err := Credentials(u)
 	if err != nil {
 		return nil, err
 	}
-	r, err := exchangeAs(conn, user, password, []string{"CLUSTER", "SHARDS"})
+	r, err := resp.ExchangeAs(conn, user, password, []string{"CLUSTER", "SHARDS"})
 	if err != nil {
 		return nil, err
 	}
-	if !r[0].refused {
+	if !r[0].Refused {
 		return shardMembers(r[0]), nil
 	}
 	// Redis 6 lacks that command. CLUSTER SLOTS won't do, because it leaves out dead replicas.
-	if r, err = exchange(conn, []string{"CLUSTER", "NODES"}); err != nil {
+	if r, err = resp.Exchange(conn, []string{"CLUSTER", "NODES"}); err != nil {
 		return nil, err
 	}
-	return nodeMembers(r[0].text), nil
-}
-
-// exchangeAs is like exchange, but sends AUTH first if there are credentials.
-func exchangeAs(conn io.ReadWriter, user, password string, commands ...[]string) ([]reply, error) {
-	if user == "" && password == "" {
-		return exchange(conn, commands...)
-	}
-	login := []string{"AUTH", password}
-	if user != "" {
-		login = []string{"AUTH", user, password}
-	}
-	r, err := exchange(conn, append([][]string{login}, commands...)...)
-	if err != nil {
-		return nil, err
-	}
-	if r[0].refused && r[1].refused {
-		return nil, errLogin
-	}
-	return r[1:], nil
-}
-
-// watchedMembers parses the replies to SENTINEL MASTER and SENTINEL REPLICAS. It returns nil unless
-// the master is live: a sentinel that started with an outdated configuration may know only a dead
-// server or a replica.
-func watchedMembers(master, replicas reply) (m members) {
-	live := master.field("flags").text == "master" && master.field("role-reported").text == "master" && master.field("runid").text != ""
-	if !live || replicas.refused {
-		return nil
-	}
-	for _, server := range append(replicas.items, master) {
-		m = append(m, server.field("ip").text+":"+server.field("port").text)
-		if id := server.field("runid").text; id != "" {
-			m = append(m, id)
-		}
-	}
-	return m
+	return nodeMembers(r[0].Text), nil
 }
 
 // shardMembers reads the answer to CLUSTER SHARDS. It returns nil if no shard has slots, as on a
 // node that has not joined a cluster yet.
-func shardMembers(shards reply) (m members) {
-	if !slices.ContainsFunc(shards.items, func(shard reply) bool { return len(shard.field("slots").items) > 0 }) {
+func shardMembers(shards resp.Reply) (m members) {
+	if !slices.ContainsFunc(shards.Items, func(shard resp.Reply) bool { return len(shard.Field("slots").Items) > 0 }) {
 		return nil
 	}
-	for _, shard := range shards.items {
-		for _, node := range shard.field("nodes").items {
-			m = append(m, node.field("id").text)
+	for _, shard := range shards.Items {
+		for _, node := range shard.Field("nodes").Items {
+			m = append(m, node.Field("id").Text)
 		}
 	}
 	return m

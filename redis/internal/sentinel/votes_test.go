@@ -1,4 +1,4 @@
-package redisurl
+package sentinel
 
 import "testing"
 

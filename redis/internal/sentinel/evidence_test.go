@@ -1,9 +1,11 @@
-package redisurl
+package sentinel
 
 import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/pawlock/pawl/redis/internal/resp"
 )
 
 const (
@@ -108,9 +110,9 @@ func TestAPeerThatHasNeverRepliedIsNotHeard(t *testing.T) {
 		{"since the start", "1500", "1501", "1500", false},
 		{"no time of a hello", "", "500", "0", false},
 	} {
-		var entry reply
+		var entry resp.Reply
 		for _, text := range []string{"last-hello-message", test.hello, "last-ok-ping-reply", test.replied, "last-ping-sent", test.pinged} {
-			entry.items = append(entry.items, reply{text: text})
+			entry.Items = append(entry.Items, resp.Reply{Text: text})
 		}
 		if got := readPeer(entry).heard; got != test.want {
 			t.Errorf("%s: got heard: %t, want %t", test.name, got, test.want)

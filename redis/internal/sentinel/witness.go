@@ -1,4 +1,4 @@
-package redisurl
+package sentinel
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/internal/workers"
 	"github.com/pawlock/pawl/redis"
+	"github.com/pawlock/pawl/redis/internal/hosts"
 	"github.com/pawlock/pawl/redis/internal/inflight"
 )
 
@@ -39,9 +40,9 @@ const (
 	listLife     = 30 * time.Second       // after this time, the list of replicas is requested again
 )
 
-func newWitness(c Client) *witness {
-	w := &witness{follower: c.follower, node: c.Node}
-	w.evidence.listed = len(c.follower.listed.addrs)
+func newWitness(f *Follower, node redis.Node) *witness {
+	w := &witness{follower: f, node: node}
+	w.evidence.listed = len(f.listed.Addrs())
 	w.closed, w.close = context.WithCancel(context.Background())
 	return w
 }
@@ -107,7 +108,7 @@ func (w *witness) round(enough func() bool) {
 				ask(ctx)
 				answered <- struct{}{}
 			}()
-			next = time.After(headStart)
+			next = time.After(hosts.HeadStart)
 		}
 		if open == 0 || ctx.Err() != nil {
 			w.mu.Lock()
@@ -130,7 +131,7 @@ func (w *witness) round(enough func() bool) {
 func (w *witness) questions() (questions []func(context.Context)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	listed := slices.Clone(w.follower.listed.addrs)
+	listed := slices.Clone(w.follower.listed.Addrs())
 	rand.Shuffle(len(listed), func(i, j int) { listed[i], listed[j] = listed[j], listed[i] })
 
 	seen := map[string]bool{"": true}
@@ -147,7 +148,7 @@ func (w *witness) questions() (questions []func(context.Context)) {
 }
 
 // askSentinel adds a sentinel's view to the evidence, and returns the members that it reports.
-func (w *witness) askSentinel(ctx context.Context, address string) (members, error) {
+func (w *witness) askSentinel(ctx context.Context, address string) ([]string, error) {
 	asked := time.Now()
 	w.mu.Lock()
 	w.askedAt = asked
@@ -156,7 +157,7 @@ func (w *witness) askSentinel(ctx context.Context, address string) (members, err
 	}
 	w.mu.Unlock()
 
-	conn, err := w.follower.listed.dial(ctx, "tcp", address)
+	conn, err := w.follower.listed.DialUnwatched(ctx, address)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package redisurl
+package sentinel
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/redis/internal/hosts"
 )
 
 // The old master grants, and the library moves on before the caller gets that response.
@@ -27,8 +28,8 @@ func TestEvidenceForOneMasterDoesNotCountForAnother(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := &Follower{listed: new(Listed)}
-				b := confirmed{witness: newWitness(Client{follower: f})}
+				f := &Follower{listed: new(hosts.Listed)}
+				b := Confirmed{witness: newWitness(f, nil)}
 				b.witness.evidence.confirm(old, time.Now())
 				b.witness.evidence.confirm(next, time.Now())
 				copies := 0

@@ -1,4 +1,4 @@
-package redisurl
+package sentinel
 
 import (
 	"io"
@@ -6,13 +6,14 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/pawlock/pawl/redis/internal/resp"
 	"github.com/pawlock/pawl/storeurl"
 )
 
 // A sentinelView is what one sentinel knows about the master of a URL.
 type sentinelView struct {
 	master   string // its address, or "" if the sentinel names none
-	members  members
+	members  []string
 	replicas []string // their addresses
 	peers    []peer   // the other sentinels
 
@@ -26,9 +27,16 @@ type peer struct {
 	silence time.Duration // since its last hello, which carries its choice of the master
 }
 
+// AskMembers returns the addresses and IDs of the servers that the sentinel on conn watches for u. It
+// returns none unless their master is live.
+func AskMembers(conn io.ReadWriter, u *storeurl.URL) ([]string, error) {
+	v, err := askSentinel(conn, u)
+	return v.members, err
+}
+
 // askSentinel requests a sentinel's view over conn, in one round trip.
 func askSentinel(conn io.ReadWriter, u *storeurl.URL) (sentinelView, error) {
-	r, err := exchangeAs(conn, u.Get("sentinel_username"), u.Get("sentinel_password"),
+	r, err := resp.ExchangeAs(conn, u.Get("sentinel_username"), u.Get("sentinel_password"),
 		[]string{"SENTINEL", "MASTER", u.Path},
 		[]string{"SENTINEL", "REPLICAS", u.Path},
 		[]string{"SENTINEL", "SENTINELS", u.Path},
@@ -38,23 +46,23 @@ func askSentinel(conn io.ReadWriter, u *storeurl.URL) (sentinelView, error) {
 	}
 	master, replicas, peers, address := r[0], r[1], r[2], r[3]
 
-	v := sentinelView{members: watchedMembers(master, replicas), listsReplicas: !replicas.refused, listsPeers: !peers.refused}
-	if len(address.items) == 2 {
-		v.master = net.JoinHostPort(address.items[0].text, address.items[1].text)
+	v := sentinelView{members: watchedMembers(master, replicas), listsReplicas: !replicas.Refused, listsPeers: !peers.Refused}
+	if len(address.Items) == 2 {
+		v.master = net.JoinHostPort(address.Items[0].Text, address.Items[1].Text)
 	}
-	for _, replica := range replicas.items {
+	for _, replica := range replicas.Items {
 		v.replicas = append(v.replicas, addressOf(replica))
 	}
-	for _, p := range peers.items {
+	for _, p := range peers.Items {
 		v.peers = append(v.peers, readPeer(p))
 	}
 	return v, nil
 }
 
 // readPeer parses an entry of SENTINEL SENTINELS.
-func readPeer(entry reply) peer {
+func readPeer(entry resp.Reply) peer {
 	ago := func(field string) (time.Duration, bool) {
-		ms, err := strconv.ParseInt(entry.field(field).text, 10, 64)
+		ms, err := strconv.ParseInt(entry.Field(field).Text, 10, 64)
 		return time.Duration(ms) * time.Millisecond, err == nil
 	}
 	silence, known := ago("last-hello-message")
@@ -68,6 +76,24 @@ func readPeer(entry reply) peer {
 	return peer{address: addressOf(entry), heard: known && !neverReplied, silence: silence}
 }
 
-func addressOf(entry reply) string {
-	return net.JoinHostPort(entry.field("ip").text, entry.field("port").text)
+func addressOf(entry resp.Reply) string {
+	return net.JoinHostPort(entry.Field("ip").Text, entry.Field("port").Text)
+}
+
+// watchedMembers returns the addresses and IDs in the replies to SENTINEL MASTER and SENTINEL REPLICAS.
+// It returns nil unless
+// the master is live: a sentinel that started with an outdated configuration may know only a dead
+// server or a replica.
+func watchedMembers(master, replicas resp.Reply) (m []string) {
+	live := master.Field("flags").Text == "master" && master.Field("role-reported").Text == "master" && master.Field("runid").Text != ""
+	if !live || replicas.Refused {
+		return nil
+	}
+	for _, server := range append(replicas.Items, master) {
+		m = append(m, server.Field("ip").Text+":"+server.Field("port").Text)
+		if id := server.Field("runid").Text; id != "" {
+			m = append(m, id)
+		}
+	}
+	return m
 }

@@ -1,4 +1,4 @@
-package redisurl
+package hosts
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package redisurl
+package sentinel
 
 import (
 	"context"
@@ -7,30 +7,42 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/retry"
+	"github.com/pawlock/pawl/redis"
 )
 
-// confirmed wraps the backend of a Sentinel URL. It reports a grant or a renewal only if the master
+// Confirmed wraps the backend of a Sentinel URL. It reports a grant or a renewal only if the master
 // that gave it is not cut off, as [evidence] decides.
-type confirmed struct {
+type Confirmed struct {
 	driver.Backend
 	witness *witness
+}
+
+// Confirm wraps b, which sends its requests through node, a result of [Follower.Wrap].
+func (f *Follower) Confirm(b driver.Backend, node redis.Node) Confirmed {
+	return Confirmed{b, newWitness(f, node)}
+}
+
+// AskMembers is like the function [AskMembers]. The response also counts as evidence, which saves the
+// first grant a round trip.
+func (b Confirmed) AskMembers(ctx context.Context, address string) ([]string, error) {
+	return b.witness.askSentinel(ctx, address)
 }
 
 var errMoved = retry.Mark(errors.New("the master has changed during the request"), retry.ErrPassing)
 
 // Acquire implements driver.Backend.
-func (b confirmed) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+func (b Confirmed) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	return b.grant(ctx, c, b.Backend.Acquire)
 }
 
 // Renew implements driver.Backend.
-func (b confirmed) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+func (b Confirmed) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	return b.grant(ctx, c, b.Backend.Renew)
 }
 
 // grant sends a request, and confirms its master. If the client has moved to another master
 // meanwhile, grant sends it once more, which is safe for an acquire and for a renewal.
-func (b confirmed) grant(ctx context.Context, c driver.Claim, send func(context.Context, driver.Claim) (driver.Grant, error)) (driver.Grant, error) {
+func (b Confirmed) grant(ctx context.Context, c driver.Claim, send func(context.Context, driver.Claim) (driver.Grant, error)) (driver.Grant, error) {
 	responders := &b.witness.follower.responders
 	var doubt error
 	for range 2 {
@@ -67,7 +79,7 @@ func decided(err error) bool {
 }
 
 // Close implements driver.Backend.
-func (b confirmed) Close() error {
+func (b Confirmed) Close() error {
 	b.witness.close()
 	return b.Backend.Close()
 }

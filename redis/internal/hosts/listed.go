@@ -1,4 +1,5 @@
-package redisurl
+// Package hosts connects to the servers that a Redis URL lists, and gets past those that are frozen.
+package hosts
 
 import (
 	"context"
@@ -15,6 +16,9 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
+// SentinelScheme is the scheme of a URL whose hosts are sentinels.
+const SentinelScheme = "redis+sentinel"
+
 // Listed holds the sentinels or cluster nodes that a URL lists. Any of them can direct a client to
 // the right master, so a frozen one must not block the client.
 type Listed struct {
@@ -28,7 +32,7 @@ type Listed struct {
 
 // NewListed returns a Listed for the servers that u names. See [Dialer] for config and timeout.
 func NewListed(u *storeurl.URL, config *tls.Config, timeout time.Duration) *Listed {
-	l := &Listed{sentinels: u.Kind().Name == Sentinel, dial: Dialer(u, config, timeout), givenUp: make(map[string]time.Time)}
+	l := &Listed{sentinels: u.Kind().Name == SentinelScheme, dial: Dialer(u, config, timeout), givenUp: make(map[string]time.Time)}
 	if l.dial == nil {
 		l.dial = (&net.Dialer{Timeout: timeout}).DialContext
 	}
@@ -36,6 +40,14 @@ func NewListed(u *storeurl.URL, config *tls.Config, timeout time.Duration) *List
 		l.addrs = append(l.addrs, h.Addr())
 	}
 	return l
+}
+
+// Addrs returns the addresses in the URL. The caller must not change them.
+func (l *Listed) Addrs() []string { return l.addrs }
+
+// DialUnwatched connects to address. Unlike [Listed.Dial], it never gives up in favour of another host.
+func (l *Listed) DialUnwatched(ctx context.Context, address string) (net.Conn, error) {
+	return l.dial(ctx, "tcp", address)
 }
 
 // Dial connects to a server that the URL lists, or to one whose address a sentinel or a cluster
@@ -139,17 +151,17 @@ func (c *watchedConn) unwatch() {
 	}
 }
 
-// headStart is how long a request may go without a reply before the other servers are pinged.
-const headStart = 250 * time.Millisecond
+// HeadStart is how long a request may go without a reply before the other servers are pinged.
+const HeadStart = 250 * time.Millisecond
 
 // AwaitOther returns an error when a pending request to address should be abandoned. After
-// headStart, it pings the listed servers on new connections. Once one replies, the request gets
+// HeadStart, it pings the listed servers on new connections. Once one replies, the request gets
 // about as much extra time as that ping took. Cancel ctx when the request gets its reply, and
 // AwaitOther returns nil.
 func (l *Listed) AwaitOther(ctx context.Context, address string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	workers.Sleep(ctx, headStart)
+	workers.Sleep(ctx, HeadStart)
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -163,7 +175,7 @@ func (l *Listed) AwaitOther(ctx context.Context, address string) error {
 	}
 	select {
 	case other := <-answered:
-		workers.Sleep(ctx, time.Since(began)+headStart/10)
+		workers.Sleep(ctx, time.Since(began)+HeadStart/10)
 		if ctx.Err() == nil {
 			l.giveUp(address)
 			return &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("%s does not respond, although %s responds on a new connection", address, other)}

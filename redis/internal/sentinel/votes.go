@@ -1,10 +1,12 @@
-package redisurl
+package sentinel
 
 import (
 	"context"
 	"net"
 	"strconv"
 	"time"
+
+	"github.com/pawlock/pawl/redis/internal/resp"
 )
 
 // votes holds the support for each master that a sentinel names, by address. The sentinels that
@@ -71,11 +73,11 @@ func (f *Follower) askVotes(ctx context.Context) votes {
 	defer cancel()
 
 	answers := make(chan vote)
-	for _, sentinel := range f.listed.addrs {
+	for _, sentinel := range f.listed.Addrs() {
 		go func() { answers <- f.askVote(ctx, sentinel) }()
 	}
 	v := make(votes)
-	for range f.listed.addrs {
+	for range f.listed.Addrs() {
 		a := <-answers
 		before := v[a.master]
 		v[a.master] = support{sentinels: before.sentinels + 1, epoch: max(before.epoch, a.epoch)}
@@ -89,7 +91,7 @@ type vote struct {
 }
 
 func (f *Follower) askVote(ctx context.Context, sentinel string) vote {
-	c, err := f.listed.dial(ctx, "tcp", sentinel)
+	c, err := f.listed.DialUnwatched(ctx, sentinel)
 	if err != nil {
 		return vote{master: silent}
 	}
@@ -97,14 +99,14 @@ func (f *Follower) askVote(ctx context.Context, sentinel string) vote {
 	defer context.AfterFunc(ctx, func() { c.Close() })()
 	// During a failover, SENTINEL MASTER has the new epoch beside the old address. The address is
 	// therefore requested separately, and last, so that it is never older than the epoch.
-	r, err := exchangeAs(c, f.url.Get("sentinel_username"), f.url.Get("sentinel_password"),
+	r, err := resp.ExchangeAs(c, f.url.Get("sentinel_username"), f.url.Get("sentinel_password"),
 		[]string{"SENTINEL", "MASTER", f.url.Path}, []string{"SENTINEL", "GET-MASTER-ADDR-BY-NAME", f.url.Path})
-	if err != nil || len(r[1].items) != 2 {
+	if err != nil || len(r[1].Items) != 2 {
 		return vote{master: silent}
 	}
-	epoch, err := strconv.Atoi(r[0].field("config-epoch").text)
+	epoch, err := strconv.Atoi(r[0].Field("config-epoch").Text)
 	if err != nil {
 		return vote{master: silent}
 	}
-	return vote{net.JoinHostPort(r[1].items[0].text, r[1].items[1].text), epoch}
+	return vote{net.JoinHostPort(r[1].Items[0].Text, r[1].Items[1].Text), epoch}
 }

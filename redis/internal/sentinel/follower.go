@@ -1,4 +1,4 @@
-package redisurl
+package sentinel
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 	"github.com/pawlock/pawl/redis"
 	"github.com/pawlock/pawl/redis/internal/failure"
+	"github.com/pawlock/pawl/redis/internal/hosts"
 	"github.com/pawlock/pawl/redis/internal/inflight"
 	"github.com/pawlock/pawl/storeurl"
 )
@@ -27,7 +28,7 @@ type Follower struct {
 	Listening Listening
 
 	url      *storeurl.URL
-	listed   *Listed
+	listed   *hosts.Listed
 	conns    sync.Map // the open *masterConn values, as keys
 	replaced sync.Map // the addresses of masters that had a successor at the last vote, as keys
 
@@ -36,11 +37,11 @@ type Follower struct {
 
 // NewFollower returns a Follower for listed, the sentinels of u. Give the client library
 // [Follower.Dial], and pass the result to [Follower.Wrap].
-func NewFollower(u *storeurl.URL, listed *Listed) *Follower {
+func NewFollower(u *storeurl.URL, listed *hosts.Listed) *Follower {
 	return &Follower{url: u, listed: listed}
 }
 
-// Dial is like [Listed.Dial], but connects to the successor of a master that has been replaced.
+// Dial is like [hosts.Listed.Dial], but connects to the successor of a master that has been replaced.
 func (f *Follower) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	epoch := unknownEpoch
 	if _, replaced := f.replaced.Load(address); replaced {
@@ -56,7 +57,7 @@ func (f *Follower) Dial(ctx context.Context, network, address string) (net.Conn,
 	if err != nil {
 		return c, err
 	}
-	if isSentinel := slices.Contains(f.listed.addrs, address); isSentinel {
+	if isSentinel := slices.Contains(f.listed.Addrs(), address); isSentinel {
 		return c, nil
 	}
 
@@ -89,16 +90,15 @@ func (f *Follower) leaveReplaced(v votes) (left bool) {
 	return left
 }
 
-// Wrap returns a client that looks for a new master when requests fail, if there is a second
-// sentinel to ask. It returns c itself if f is nil.
-func (f *Follower) Wrap(c Client) Client {
-	c.follower = f
-	if f == nil || len(f.listed.addrs) < 2 {
-		return c
+// Wrap returns a node that looks for a new master when requests fail, if there is a second sentinel to
+// ask. Close the result in place of client, which is the client of node.
+func (f *Follower) Wrap(node redis.Node, client io.Closer) (redis.Node, io.Closer) {
+	if len(f.listed.Addrs()) < 2 {
+		return node, client
 	}
-	n := &followingNode{Node: c.Node, client: c.Closer, follower: f}
+	n := &followingNode{Node: node, client: client, follower: f}
 	n.closed, n.close = context.WithCancel(context.Background())
-	return Client{Node: n, Info: c.Info, Closer: n, follower: f}
+	return n, n
 }
 
 type followingNode struct {
@@ -161,7 +161,7 @@ func (n *followingNode) vote(ctx context.Context, rejected bool) bool {
 	}
 
 	// Wait briefly for the vote, so that a process with only one attempt succeeds too.
-	wait := headStart
+	wait := hosts.HeadStart
 	if end, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(end)/8) // leave a renewal most of its time
 	}
