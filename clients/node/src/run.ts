@@ -46,9 +46,13 @@ export function checkWork(work: unknown): void {
  * query builder runs its query at each call of then.
  */
 async function settle(items: unknown[]): Promise<Set<unknown>> {
+  // On a subclass of Array, filter and map would call its constructor, with arguments that it does not expect.
+  const promises: Promise<unknown>[] = [];
+  Array.prototype.forEach.call(items, (item) => types.isPromise(item) && promises.push(item));
+
   const rejected = new Set<unknown>();
   // Unlike Promise.allSettled, Promise.all appears in the async stack traces of every V8, which the deadlock check reads.
-  await Promise.all(items.filter(types.isPromise).map(async (promise) => {
+  await Promise.all(promises.map(async (promise) => {
     try {
       await promise;
     } catch {
@@ -58,25 +62,43 @@ async function settle(items: unknown[]): Promise<Set<unknown>> {
   return rejected;
 }
 
-/** Replaces the rejected promises with new ones. settle has handled the old ones, so Node would not report them. */
+/**
+ * Replaces the rejected promises with new ones. settle has handled the old ones, so Node would not report them. The array
+ * keeps its class and its other properties, unless it is frozen.
+ */
 function unhandle(items: unknown[], rejected: Set<unknown>): unknown[] {
-  return items.map((item) => (rejected.has(item) ? (item as Promise<unknown>).then() : item));
+  const result = Object.isFrozen(items) ? Array.from(items) : items;
+  for (let i = 0; i < result.length; i++) {
+    if (rejected.has(result[i])) result[i] = (result[i] as Promise<unknown>).then();
+  }
+  return result;
 }
 
 function refuseLazyResult(value: unknown): void {
-  if (typeof value !== "object" || value === null) return;
+  const lazy = typeof value === "object" && value !== null ? describeLazy(value) : undefined;
+  if (!lazy) return;
 
-  const lazy = (what: string, advice: string): TypeError =>
-    new TypeError(`the work returned ${what}, which would run after the lock is released: ${advice}. If it needs no lock, wrap it in an object`);
-  if (types.isGeneratorObject(value)) throw lazy("a generator", "consume it inside run");
-  if (isObservable(value)) throw lazy("an Observable", "return lastValueFrom(observable)");
-  if (isUnreadStream(value)) throw lazy("an unread stream", "await its pipeline inside run");
+  const { what, advice } = lazy;
+  throw new TypeError(`the work returned ${what}, which would run after the lock is released: ${advice}. If it needs no lock, wrap it in an object`);
 }
 
+function describeLazy(value: object): { what: string; advice: string } | undefined {
+  try {
+    if (types.isGeneratorObject(value)) return { what: "a generator", advice: "consume it inside run" };
+    if (isObservable(value)) return { what: "an Observable", advice: "return lastValueFrom(observable)" };
+    if (isUnreadStream(value)) return { what: "an unread stream", advice: "await its pipeline inside run" };
+  } catch {
+    // A strict Proxy throws if it is asked for a property that it lacks. That must not fail finished work.
+  }
+  return undefined;
+}
+
+/** A Subject, a Redux store or an XState actor does not count: it takes input, and starts no work for a subscriber. */
 function isObservable(value: object): boolean {
   const marker = (Symbol as { observable?: symbol }).observable ?? "@@observable";
   const isMarked = marker in value || "@@observable" in value;
-  return isMarked && "subscribe" in value;
+  const takesInput = ["next", "dispatch", "send"].some((method) => method in value);
+  return isMarked && "subscribe" in value && !takesInput;
 }
 
 /** A writable stream does not count: loggers and HTTP responses return themselves from most calls. */

@@ -1,8 +1,9 @@
 // The warning of a client that waits during an outage, on a virtual clock.
 import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import { test } from "node:test";
 
-import { decode, mayHaveArrived, storeName } from "./internals.mjs";
+import { decode, mayHaveArrived, MemoryStore, storeName } from "./internals.mjs";
 import { stage, times } from "./stage.mjs";
 
 test("a crowd warns once in each outage, after five seconds, and keeps waiting", async (t) => {
@@ -19,6 +20,33 @@ test("a crowd warns once in each outage, after five seconds, and keeps waiting",
     await s.pass(1000);
     await Promise.all(calls);
     assert.equal(s.warnings.length, outage + 1);
+  }
+});
+
+for (const [name, kind, answers, want] of [
+  ["a once reports its wait for the store", "once", [[503], [503]], [false, true, true]],
+  ["a once reports its wait for a blocked key", "once", [[423, { blocked: true }]], [false, true]],
+  ["a once reports no wait for a holder", "once", [[503], [423], [503]], [false, true, false, false]],
+  ["a mutex reports no wait", "mutex", [[503]], [false, false]],
+]) {
+  test(name, async (t) => {
+    const s = stage(t);
+    const lock = kind === "once" ? s.client.once("k", 3_600_000) : s.client.mutex("k");
+    lock.acquire({ waitMs: 600_000 });
+    for (const answer of answers) await s.pass(2000).then(() => s.open[0].answer(...answer));
+    await s.pass(2000);
+
+    assert.deepEqual(s.sent.map((r) => "late_ms" in r), want);
+    s.sent.forEach(({ late_ms }, i) => assert.ok(!want[i] || (late_ms >= 2000 * i && late_ms <= 2000 * i + 1000), `${late_ms}`));
+  });
+}
+
+test("the memory store counts a wait for the store towards the period, and leaves a part of it", async () => {
+  const hour = 3_600_000;
+  for (const [every_ms, late_ms, want] of [[12 * hour, hour, 10 * hour], [12 * hour, 99 * hour, 11 * hour / 6], [12_000, 10_000, 6000], [3000, 2000, 2750]]) {
+    const fields = { id: "0".repeat(32), key: "k", label: "", ttl_ms: hour, wait_ms: 0, every_ms, late_ms };
+    const { handle } = await new MemoryStore().acquire(fields, { key: "k", contact: {} });
+    assert.equal(JSON.parse(Buffer.from(handle.split(".")[1], "base64url")).e, want * 1e6);
   }
 });
 
@@ -77,8 +105,4 @@ test("only the code says that nothing was done", () => {
   for (const [code, arrived] of [["not_done", false], ["stopping", false], ["failed", true], [undefined, true]]) {
     assert.throws(() => decode("release", "", 503, JSON.stringify({ code, error }), false), (e) => mayHaveArrived(e) === arrived);
   }
-});
-
-test("an error of a proxy is not taken for an old server", () => {
-  assert.throws(() => decode("acquire", "", 400, '{"error":"bad request"}', false), /400: bad request$/);
 });

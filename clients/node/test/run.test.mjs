@@ -54,6 +54,33 @@ test("a writable stream, a stream that was read, and a subscribe method are resu
   for (const result of [new PassThrough(), read, { subscribe() {} }, null]) assert.equal(await lock.run(() => result), result);
 });
 
+class Page extends Array {
+  constructor(rows, total) {
+    super(...rows);
+    this.total = total;
+  }
+}
+
+for (const [name, result] of Object.entries({
+  "a subclass of Array": new Page([{}, {}], 2),
+  "an array with a field named filter": Object.assign([{}], { filter: "paid" }),
+  "a strict Proxy": new Proxy({}, { get: (_, name) => (name === "then" ? undefined : assert.fail(`no ${String(name)}`)) }),
+  "a Proxy that claims every property": new Proxy({}, { has: () => true }),
+  "a Subject": { subscribe() {}, next() {}, "@@observable"() {} },
+  "a Redux store": { subscribe() {}, dispatch() {}, "@@observable"() {} },
+})) {
+  test(`${name} is a result`, async () => assert.ok(await lock.run(() => result) === result));
+}
+
+test("an array with a rejected promise keeps its class, and may be frozen", async () => {
+  const page = await lock.run(() => new Page([Promise.reject(new Error("failed")), 7], 2));
+  await assert.rejects(page[0], /failed/);
+  assert.deepEqual([page instanceof Page, page.total], [true, 2]);
+
+  const [frozen] = await lock.run(() => Object.freeze([Promise.reject(new Error("failed"))]));
+  await assert.rejects(frozen, /failed/);
+});
+
 for (const [name, released] of [["a lock", lock], ["a multi", client.multi([lock])]]) {
   test(`after the release of ${name}, its signal looks aborted, but notifies nobody`, async (t) => {
     const listener = t.mock.fn();

@@ -311,6 +311,22 @@ class RunningBlocks(Stage):
             await task
         self.assert_state(releases=1, connected=False)
 
+    async def test_after_a_close_in_the_event_loop_a_block_releases_without_an_await(self):
+        for name, seconds_later, wants_thread in ("soon", 4.9, False), ("late", 5, True):
+            for kind in "mutex", "multi":
+                with self.subTest(name, kind=kind):
+                    client = Client(self.url)
+                    self.lock = client.mutex("k") if kind == "mutex" else client.multi(client.mutex("k"))
+                    task, releases = await self.start_task(), len(self.sent["release"])
+                    task.cancel()
+                    client.close()
+                    self.now += seconds_later
+
+                    await asyncio.sleep(0)  # the last turn that the task gets before the process exits
+                    self.assertEqual(task.done(), not wants_thread)
+                    await asyncio.wait([task])
+                    eventually(lambda before=releases: len(self.sent["release"]) == before + 1)
+
     def test_aclose_does_not_wait_for_a_block_around_it(self):
         async def close_in_a_block():
             with self.assertRaises(LockLostError), self.client.mutex("inner", wait=0):

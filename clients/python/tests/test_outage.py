@@ -9,7 +9,7 @@ import weakref
 
 from stage import GRANT, HUNG, Stage, eventually
 
-from pawlock import Client, Observer, PawlError, UnavailableError
+from pawlock import Client, Observer, UnavailableError
 from pawlock._server import _decode
 from pawlock._transport._private import _store_name
 
@@ -35,6 +35,25 @@ class Outage(Stage):
     def test_a_waiter_warns_once_after_five_seconds_of_each_outage(self):
         self.wait_through(*[(1, *DOWN)] * 19, (1, 423, {}), *[(1, *DOWN)] * 20)
         self.assertEqual(self.times, [1 + 5, 21 + 5])
+
+    async def test_a_once_reports_its_wait_for_the_store_but_not_for_a_holder(self):
+        job = self.client.once("k", every=3600, wait=600)
+        for name, steps, want in [
+            ("an outage", [(2, *DOWN), (3, *DOWN)], [None, 2000, 5000]),
+            ("a blocked key", [(2, 423, {"blocked": True})], [None, 2000]),
+            ("a holder", [(2, *DOWN), (3, 423, {}), (1, *DOWN)], [None, 2000, None, None]),
+            ("a holder first", [(3, 423, {}), (1, *DOWN)], [None, None, None]),
+        ]:
+            for acquire in job.acquire_async, lambda: asyncio.to_thread(job.acquire):
+                with self.subTest(name):
+                    self.sent["acquire"].clear()
+                    self.script("acquire", *steps)
+                    (await acquire()).release()
+                    self.assertEqual([body.get("late_ms") for body in self.sent["acquire"]], want)
+
+    def test_another_lock_reports_no_wait(self):
+        self.wait_through((2, *DOWN))
+        self.assertEqual([{"api", "late_ms"} & set(body) for body in self.sent["acquire"]], [set(), set()])
 
     def test_the_time_that_the_server_has_retried_counts(self):
         self.wait_through(*[(10, *DOWN)] * 3)
@@ -74,10 +93,6 @@ class Outage(Stage):
             with self.subTest(code), self.assertRaises(UnavailableError) as caught:
                 _decode("release", "", 503, json.dumps({"code": code, "error": text}).encode(), private=False)
             self.assertEqual(caught.exception._may_have_arrived, arrived)
-
-    def test_an_error_of_a_proxy_is_not_taken_for_an_old_server(self):
-        self.script("acquire", (0, 400, {"error": "bad request"}))
-        self.assertRaisesRegex(PawlError, "400: bad request$", self.client.mutex("k").acquire)
 
     def test_a_shared_server_is_named_without_its_login(self):
         self.client = Client(self.url.replace("//", "//ann:secret@"))

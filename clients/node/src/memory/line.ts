@@ -11,7 +11,7 @@ export interface Entry {
   readonly capacity: number;
   readonly ttl: number;
   /** The period of a once job, or 0 for any other lock. */
-  readonly every: number;
+  every: number;
   expiry: number;
   /** A waiter has the token 0. */
   token: number;

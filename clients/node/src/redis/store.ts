@@ -1,7 +1,7 @@
 // Implements the requests of the pawl serve HTTP API inside this process, directly on Redis. It must behave like the Go
 // server: see serve/waiter.go, serve/lease.go and serve/hold.go.
 import { PawlError } from "../errors.js";
-import { isOverrun } from "../period.js";
+import { isOverrun, periodAfterGrant } from "../period.js";
 import { heldError, pausedFor } from "../protocol.js";
 import type { Answers, Call, Grant, Requests, Store } from "../store.js";
 import { now, sleep } from "../timers.js";
@@ -68,6 +68,7 @@ export class RedisStore implements Store {
     // whole period, so a crashed waiter would stay queued that long.
     const queue = fields.wait_ms > 0 && !claim.every;
     const alarm = new Alarm();
+    let waitedForHolder = false;
     try {
       for (;;) {
         request.end = Math.min(now() + SCRIPT_TIMEOUT, callEnd);
@@ -92,6 +93,8 @@ export class RedisStore implements Store {
           continue;
         }
         noteResponse(call);
+        waitedForHolder ||= held !== undefined;
+        if (claim.every && !waitedForHolder) shortenPeriod(claim, (fields.late_ms ?? 0) + now() - began);
         // The lease counts from when the winning attempt was sent.
         if (!held) return { token: BigInt(claim.token), left_ms: lasts(claim.ttl, sent - began), waited_ms: Math.floor(sent - began), handle: claim, renew_within_ms: this.#renewWithin };
         if (sent >= waitEnd) throw heldError(`${describe(request)}: ${describeHeld(held)}`, [held.holder], isOverrun(claim.every, held.holder));
@@ -176,6 +179,13 @@ export class RedisStore implements Store {
     const age = ageOf(claim.token, integer(request, time)) ?? 0;
     return Math.max(Math.ceil(claim.every - age), 0);
   }
+}
+
+/** Counts the lateMs for which a granted once job has waited for Redis towards its period. */
+function shortenPeriod(claim: StoredClaim, lateMs: number): void {
+  // The period counts from the token. If a response was lost, that is older than the last attempt, and must not count twice.
+  const age = ageOf(claim.token, claim.grantedAt) ?? Infinity;
+  claim.every = periodAfterGrant(claim.every, lateMs - age);
 }
 
 function newRequest(op: string, call: Call, { slot }: Names, limitMs = Infinity): Request {

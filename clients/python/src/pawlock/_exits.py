@@ -6,7 +6,6 @@ a with statement ends, though, Python drops the __exit__ that it has looked up. 
 its own, and a weak reference to it reports the end.
 """
 
-import sys
 import threading
 import weakref
 from collections.abc import Callable
@@ -47,7 +46,7 @@ class _OwnExit:
         own = partial(
             self._method, manager
         )  # A partial has no frame, through which a traceback would keep it.
-        _last_lookup.exit = id(manager), id(sys._getframe(1)), weakref.ref(own)
+        _last_lookup.exit = id(manager), id(_nesting.caller()), weakref.ref(own)
         return own
 
 
