@@ -35,6 +35,8 @@ export interface Library {
    * it knows none.
    */
   dialSubscriber(onEnd: OnEnd, master?: string): Subscriber | undefined;
+  /** Returns the library for one master of a cluster, or undefined if it does not know that master. */
+  node?(master: string): Library | undefined;
 }
 
 export type OnEnd = (cause?: Error) => void;
@@ -55,7 +57,7 @@ export interface Connection extends Socket {
     disconnect(slot: number): void;
     reload(): void;
   };
-  /** Reports whether the TCP handshake is still incomplete. Only a connection to a single server has it. */
+  /** Reports whether the TCP handshake is still incomplete. A connection to a whole cluster lacks it. */
   dialing?(): boolean;
 }
 

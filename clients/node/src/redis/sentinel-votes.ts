@@ -1,5 +1,5 @@
 // Detects a sentinel that is partitioned together with its master, and so keeps naming it after a failover. See
-// redis/internal/redisurl/votes.go.
+// redis/internal/sentinel/votes.go.
 
 /** What a sentinel said when it was last dialled. */
 export interface Vote {

@@ -1,3 +1,6 @@
+/** What an explicit quarantine adds to its longest TTL. */
+export const QUARANTINE_SLACK = 1000;
+
 /** The options of a client on Redis, with their defaults filled in. */
 export interface Settings {
   prefix: string;

@@ -7,13 +7,14 @@ import type { Answers, Call, Grant, Requests, Store } from "../store.js";
 import { now, sleep } from "../timers.js";
 import { AT_ONCE_WITHOUT_SOCKETS, Queues } from "../turns.js";
 import type { Notice } from "../types.js";
-import { type Admission, ANY_SERVER, Attendance } from "./attendance.js";
 import { Backend } from "./backend.js";
 import type { Library } from "./library.js";
 import { namer, type Namer, type Names } from "./names.js";
 import { ageOf, downgraded, type Held, holders, integer } from "./replies.js";
 import { describe, type Request, SCRIPT_TIMEOUT } from "./request.js";
-import { PACE } from "./roll.js";
+import { newRollClient } from "./roll-store.js";
+import { type Admission, ANY_SERVER, type RollClient } from "./roll/client.js";
+import { PACE } from "./roll/member.js";
 import { Runner } from "./runner.js";
 import type { Settings } from "./settings.js";
 import { checkKey, MAX_TTL, StoredClaim, UNLIMITED } from "./stored-claim.js";
@@ -38,7 +39,7 @@ export class RedisStore implements Store {
   readonly #runner: Runner;
   readonly #wakeups: Wakeups;
   readonly #backend: Backend;
-  readonly #attendance?: Attendance;
+  readonly #roll?: RollClient;
   readonly #namer: Namer;
   readonly #maxTtl: number;
   readonly #renewWithin?: number;
@@ -53,7 +54,7 @@ export class RedisStore implements Store {
     this.#runner = new Runner(library);
     this.#wakeups = new Wakeups(library);
     this.#backend = new Backend(this.#runner, settings, this.#wakeups.channel);
-    if (!settings.noQuarantine) this.#attendance = new Attendance(this.#runner, settings);
+    if (!settings.noQuarantine) this.#roll = newRollClient(this.#runner, settings, this.#namer);
   }
 
   async acquire(fields: Requests["acquire"], call: Call): Promise<Grant> {
@@ -84,7 +85,7 @@ export class RedisStore implements Store {
         };
         let held: Held | undefined;
         try {
-          held = await (this.#attendance?.admit(request, claim, attempt) ?? attempt(ANY_SERVER));
+          held = await (this.#roll?.acquire(request, claim, attempt) ?? attempt(ANY_SERVER));
         } catch (error) {
           const atLeast = pausedFor(error);
           const endsSoon = now() + (atLeast ?? Infinity) + 2 * PAUSE_POLL < Math.min(began + PAUSE_PATIENCE, callEnd);
@@ -109,7 +110,7 @@ export class RedisStore implements Store {
 
   async withdraw(fields: Requests["withdraw"], call: Call): Promise<object> {
     const claim = StoredClaim.forRequest(fields, this.#namer, this.#maxTtl);
-    this.#attendance?.release(claim);
+    this.#roll?.release(claim);
     await this.#backend.release(newRequest("withdraw", call, claim.names), claim, 0);
     return noteResponse(call);
   }
@@ -121,7 +122,7 @@ export class RedisStore implements Store {
     const ttl = Math.max(claim.ttl, claim.every && await this.#restOfPeriod(request, claim));
     if (ttl > this.#maxTtl) throw new PawlError(`${describe(request)}: the lock's TTL or period is above the limit of ${this.#maxTtl} ms. Give all clients the same quarantine`);
     const renew = (): Promise<Notice | undefined> => this.#backend.renew(request, claim, ttl);
-    const notice = await (this.#attendance?.extend(request, claim, ttl, renew) ?? renew());
+    const notice = await (this.#roll?.extend(request, claim, ttl, renew) ?? renew());
     noteResponse(call);
     return { left_ms: lasts(claim.ttl, 0), notice, renew_within_ms: this.#renewWithin };
   }
@@ -129,7 +130,7 @@ export class RedisStore implements Store {
   async release({ handle, retry }: Requests["release"], call: Call): Promise<object> {
     const claim = StoredClaim.forHandle(handle, this.#namer);
     const request = newRequest("release", call, claim.names);
-    this.#attendance?.release(claim);
+    this.#roll?.release(claim);
     if (claim.weight > 1) {
       // Another process may have resumed this lock from its handle, and downgraded it to a lower weight. The lock then
       // belongs to that process, and the old handle must not release it. Read the current weight from the master, because a
@@ -158,7 +159,7 @@ export class RedisStore implements Store {
       this.#wakeups.close();
       this.#runner.close();
     };
-    return this.#attendance?.signOff(isUnused)?.then(disconnect) ?? disconnect();
+    return this.#roll?.signOff(isUnused)?.then(disconnect) ?? disconnect();
   }
 
   /**
