@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
@@ -12,9 +13,65 @@ import (
 	"github.com/pawlock/pawl/quorum"
 )
 
-type namedRenewer struct {
-	driver.Renewer
-	name string
+// A fakeRenewer records what a backend asks of it.
+type fakeRenewer struct {
+	hurried  int
+	watchers []driver.CloseWatcher
+}
+
+func (r *fakeRenewer) RenewNow([]string)              { r.hurried++ }
+func (r *fakeRenewer) Register(w driver.CloseWatcher) { r.watchers = append(r.watchers, w) }
+
+// A slowWatcher takes this long when its client closes.
+type slowWatcher time.Duration
+
+func (w *slowWatcher) RenewerClosed(driver.Renewer) { time.Sleep(time.Duration(*w)) }
+
+func TestAClosingClientWaitsForAMajorityOfTheNodes(t *testing.T) {
+	const ms = time.Millisecond
+	for _, test := range []struct {
+		name  string
+		nodes []time.Duration
+		want  time.Duration
+	}{
+		{"all respond", []time.Duration{1 * ms, 2 * ms, 30 * ms}, 30 * ms},
+		{"one is frozen", []time.Duration{1 * ms, 2 * ms, time.Second}, 52 * ms},
+		{"all are far away", []time.Duration{100 * ms, 200 * ms, 300 * ms}, 300 * ms},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var nodes []quorum.Node
+				for i, delay := range test.nodes {
+					store := memory.New(nil)
+					acquire := func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+						c.Renewer.Register(new(slowWatcher(delay)))
+						return store.Acquire(ctx, c)
+					}
+					nodes = append(nodes, quorum.Node{Name: fmt.Sprint(i), Backend: &backendtest.Faulty{Backend: store, OnAcquire: acquire}})
+				}
+				b, err := quorum.New(nodes, nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer b.Close()
+				client := new(fakeRenewer)
+				c := driver.Claim{Key: "k", ID: driver.NewIdentity("p").Next(), Weight: 1, Capacity: 1, TTL: ttl, Renewer: client}
+				if _, err := b.Acquire(t.Context(), c); err != nil {
+					t.Fatal(err)
+				}
+				synctest.Wait()
+
+				began := time.Now()
+				for _, w := range client.watchers {
+					w.RenewerClosed(client)
+				}
+				if got := time.Since(began); got != test.want {
+					t.Errorf("the close took %v, want %v", got, test.want)
+				}
+				time.Sleep(time.Second) // until the frozen node has given up
+			})
+		})
+	}
 }
 
 // A handle can pass to another client of the same backend. A node that has lost the claim must tell that
@@ -37,20 +94,22 @@ func TestTheNodesLearnWhoRenewsAClaimNow(t *testing.T) {
 		}
 		defer b.Close()
 
-		c := driver.Claim{Key: "k", ID: driver.NewIdentity("p").Next(), Weight: 1, Capacity: 1, TTL: ttl, Renewer: namedRenewer{name: "first"}}
+		first, second := new(fakeRenewer), new(fakeRenewer)
+		c := driver.Claim{Key: "k", ID: driver.NewIdentity("p").Next(), Weight: 1, Capacity: 1, TTL: ttl, Renewer: first}
 		if c.Grant, err = b.Acquire(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		c.Renewer = namedRenewer{name: "second"}
+		c.Renewer = second
 		if _, err := b.Renew(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		for i, got := range renewers {
-			if got != c.Renewer {
-				t.Errorf("node %d: got the renewer %v, want %v", i, got, c.Renewer)
-			}
+		for _, r := range renewers {
+			r.RenewNow([]string{"k"})
+		}
+		if first.hurried != 0 || second.hurried != len(nodes) {
+			t.Errorf("the nodes told the first client %d times and the second %d, want 0 and %d", first.hurried, second.hurried, len(nodes))
 		}
 	})
 }

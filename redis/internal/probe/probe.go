@@ -32,7 +32,7 @@ func Ask(ctx context.Context, on redis.Evaluator, info func(context.Context) (st
 		return driver.Facts{}, failure.Explain("probe", failure.AtFirst(err))
 	}
 	f := driver.Facts{
-		Server:  infoField(text, "run_id"),
+		Server:  runID(text),
 		Replica: infoField(text, "role") != "master",
 		Cluster: infoField(text, "cluster_enabled") == "1",
 	}
@@ -58,4 +58,13 @@ func infoField(info, name string) string {
 		}
 	}
 	return ""
+}
+
+// runID returns the run ID in info, or "". Some services give all their servers an ID of zeros.
+func runID(info string) string {
+	id := infoField(info, "run_id")
+	if strings.Trim(id, "0") == "" {
+		return ""
+	}
+	return id
 }

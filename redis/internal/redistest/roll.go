@@ -78,7 +78,7 @@ func (r *rollRig) awaitPause(s *testserver.Redis, reasons ...string) {
 	r.Helper()
 	polltest.Until(r.T, "the server pauses fully", func() bool {
 		m := marker(s)
-		return len(m) == 9 && slices.Contains(reasons, m[8])
+		return len(m) > 8 && slices.Contains(reasons, m[8])
 	})
 	rival := r.client(s.Addr).Mutex("job")
 	err := polltest.Answer(r.Context(), func() error {

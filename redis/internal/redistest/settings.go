@@ -54,7 +54,7 @@ func Settings(t *testing.T, o storeurl.Opener) {
 		"no right to scripts":     {args: user + "~* -@scripting", url: "redis://u:p@HOST", refused: fs.ErrPermission, word: "evalsha"},
 		"no right to keys":        {args: user + "~lock:*", url: "redis://u:p@HOST", refused: fs.ErrPermission, word: "key"},
 		"no right to renew":       {args: user + "~* -pexpire", url: "redis://u:p@HOST", refused: fs.ErrPermission, word: "+pexpire"},
-		"no right to INFO":        {args: user + "~* -info", url: "redis://u:p@HOST", refused: fs.ErrPermission, word: "+info; or accept that two can hold a lock, with ?quarantine=off"},
+		"no right to INFO":        {args: user + "~* -info", url: "redis://u:p@HOST", refused: fs.ErrPermission, word: "a custom access policy with +info; or accept that two can hold a lock, with ?quarantine=off"},
 		"no right to the roll":    {args: user + "~lock:* ~pawl.[^mr]*", url: "redis://u:p@HOST", refused: fs.ErrPermission, word: "~pawl.roll:*"},
 		"no right to TIME":        {args: user + "~* -time", url: "redis://u:p@HOST", refused: fs.ErrPermission, word: "+time"},
 		"no rights on 6.2":        {version: "6.2", args: user + "~* -pexpire -del -hset", url: "redis://u:p@HOST", refused: fs.ErrPermission, word: "name +del +pexpire +hset ("},

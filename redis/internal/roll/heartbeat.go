@@ -147,13 +147,20 @@ func (r *Client) signOff(mayLeave func() bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, s := range r.sessions {
-		if s.Active() && mayLeave() {
+		// A quorum stops waiting for the sign-off from a frozen node, and then closes it.
+		if s.Active() && !s.leaving && mayLeave() {
+			s.leaving = true
 			all.Go(func() { r.signOffFrom(ctx, s, mayLeave) })
 		}
 	}
 }
 
 func (r *Client) signOffFrom(ctx context.Context, s *session, mayLeave func() bool) {
+	defer func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		s.leaving = false
+	}()
 	if r.takeTurn(ctx, s) != nil {
 		return
 	}

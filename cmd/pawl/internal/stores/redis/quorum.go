@@ -119,7 +119,7 @@ func (e *exam) independence(ctx context.Context, up []*server) {
 	bad := false
 	told := true
 	for _, s := range up {
-		run := s.info["run_id"]
+		run := s.runID()
 		switch other := runs[run]; {
 		case run == "" && s.info != nil:
 			bad = true
@@ -258,7 +258,7 @@ func (e *exam) quorumGuarantees(up []*server) {
 		e.Doubt(evictionUnknown)
 	}
 	restart := e.afterRestart(flushed)
-	if restart.Answer == doctor.No {
+	if restart.Answer == doctor.No && !e.guarded() {
 		restart.Why = "a server that has lost its data votes again, which can create a second majority (REDIS-AOF, REDIS-QUARANTINE)"
 	}
 	majority := doctor.Holds("the remaining servers form a majority")
