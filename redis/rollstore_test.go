@@ -218,6 +218,25 @@ func TestAnIdleClientSignsOffAndSendsNothing(t *testing.T) {
 	})
 }
 
+func TestALongLeaseIsRenewedEvery20Seconds(t *testing.T) {
+	withScriptedMaster(t, func(t *testing.T, m *scriptedMaster, b driver.Backend) {
+		c, err := pawl.New(b, &pawl.Options{TTL: time.Hour})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		lease, err := c.Mutex("k").TryAcquire(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.change(func() { m.lacks = true })
+		time.Sleep(21 * time.Second)
+		if err := lease.Check(0); !errors.Is(err, pawl.ErrLost) {
+			t.Errorf("got %v, want the loss that a renewal has found", err)
+		}
+	})
+}
+
 func TestWhoWaitsForAPause(t *testing.T) {
 	try := func(ctx context.Context, c *pawl.Client) error {
 		_, err := c.Mutex("k").TryAcquire(ctx)

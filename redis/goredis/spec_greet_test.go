@@ -24,6 +24,7 @@ const (
 	longUp    = " uptime_in_seconds:900"
 	logged    = " aof_enabled:1"
 	promoted  = " master_replid2:aaaa total_net_repl_input_bytes:9" + longUp
+	restored  = " master_replid2:aaaa connected_slaves:1" + longUp // from the snapshot of a master with replicas
 )
 
 // A greetTest is a row of the specification of greet.lua. Times are in seconds from now.
@@ -42,7 +43,7 @@ type greetTest struct {
 	leaves        bool
 	checked, says string
 
-	want string // "look", or the pause as "why earliest latest", or "" for none
+	want string // "look", "nameless", or the pause as "why earliest latest", or "" for none
 	on   string // the roll afterwards, with ! before the absent
 }
 
@@ -91,6 +92,23 @@ func greetTests() []greetTest {
 		{name: "a late copy of a first greeting replaces no lost beat", first: "me", known: oldMaster, seen: -2, ago: 2, entry: "me", checked: newMaster, want: "lost 31 31", on: "me"},
 		{name: "a first greeting vouches for itself", marker: ours, first: "me", known: newMaster, entry: "me", on: "me"},
 		{name: "an empty restart with a witness", known: oldMaster, seen: -2, ago: 2, entry: "me", checked: newMaster, want: "lost 31 31", on: "me"},
+
+		{name: "a client that the old master has purged has lost nothing", info: logged, marker: old, known: oldMaster, seen: -20, ago: 20, entry: "me", checked: newMaster, want: "grace 1.5 1.5", on: "me"},
+		{name: "nor has it if it comes later", marker: calling + " " + oldMaster + " US-6", known: oldMaster, seen: -20, ago: 20, entry: "me", checked: newMaster, on: "me"},
+		{name: "another client's heartbeat shows that too", info: logged, marker: strings.ReplaceAll(old, "US-1", "US-4"), roll: map[string]int{"you": -1}, known: oldMaster, seen: -2, ago: 2, entry: "me", checked: newMaster, want: "grace 1.5 1.5", on: "!you me"},
+		{name: "but not that of a client of a still earlier master", info: logged, marker: strings.ReplaceAll(old, "US-1", "US-4"), roll: map[string]int{"you": -1}, absent: []string{"you"}, known: oldMaster, seen: -2, ago: 2, entry: "me", checked: newMaster, want: "lost 31 31", on: "!you me"},
+		{name: "an entry that is newer than the data is lost", marker: calling + " " + oldMaster + " US-6", known: oldMaster, seen: -5, ago: 5, entry: "me", checked: newMaster, want: "lost 26 26", on: "me"},
+		{name: "so is that of another master", marker: calling + " cccccccccccccccc:cccccccc US-6", known: oldMaster, seen: -20, ago: 20, entry: "me", checked: newMaster, want: "lost 26 26", on: "me"},
+
+		{name: "an idle restart whose replica has gone on counts from its start", info: restored + " sync_full:0", marker: old, want: "grace 1.5 1.5", on: "me"},
+		{name: "a replica with a full copy may belong to a copy of the master", info: restored + " sync_full:1", marker: old, want: "snapshot 31 31", on: "me"},
+		{name: "a missing replica may follow the real master", info: restored + " sync_full:0", marker: markerOf(oldMaster, 2), want: "snapshot 31 31", on: "me"},
+		{name: "without any replica, nothing shows that the master has stopped", info: " connected_slaves:0" + restored + " sync_full:0", marker: markerOf(oldMaster, 0), want: "snapshot 31 31", on: "me"},
+
+		{name: "a server whose IDs are zeros has no quarantine", info: " master_replid:0000 run_id:0", want: "nameless"},
+		{name: "a replication ID of zeros leaves the run ID", info: " master_replid:0000 run_id:bbbbbbbbbbbbbbbb" + logged, marker: ours, on: "me"},
+		{name: "the second one then shows no restart", info: " master_replid:0000 run_id:bbbbbbbbbbbbbbbb" + longUp, marker: old, want: "partition 41 41", on: "me"},
+		{name: "a run ID of zeros is none", info: " run_id:00000000" + logged, marker: markerOf("aaaaaaaaaaaaaaaa:00000000", 0), want: "grace 1.5 1.5", on: "me"},
 
 		{name: "after a flush a client looks for its leases", info: longUp, known: newMaster, seen: -1, entry: "me", want: "look"},
 		{name: "but their loss starts no pause", info: longUp, known: newMaster, seen: -1, entry: "me", checked: newMaster, says: "lost", on: "me"},
@@ -143,6 +161,9 @@ func TestGreetFollowsItsSpecification(t *testing.T) {
 			}
 
 			got := "look"
+			if reply[0] == int64(0) {
+				got = "nameless"
+			}
 			if reply[0] == int64(1) {
 				fromNow := func(v any) float64 { return time.UnixMicro(v.(int64)).Sub(now).Seconds() }
 				got = fmt.Sprint(reply[7], " ", fromNow(reply[5]), fromNow(reply[6]))
@@ -163,4 +184,51 @@ func TestGreetFollowsItsSpecification(t *testing.T) {
 
 func sameWords(got []string, want string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(strings.FieldsSeq(want)))
+}
+
+func TestLeftTellsAReleaseFromALoss(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	now := time.Now().Truncate(time.Second).Add(1000 * time.Hour)
+	for _, test := range []struct {
+		name, token, fence string
+		want               int64
+	}{
+		{"the master has the grant", "US-29", "US-29::me", -1},
+		{"it has a later grant too", "US-29", "US-1::you", -1},
+		{"it lacks the grant", "US-29", "US-40::you", 0},
+		{"it has no trace of the key", "US-29", "", 0},
+		{"the lease may have expired", "US-30", "US-30::me", 0},
+	} {
+		s.Do("FLUSHALL")
+		if test.fence != "" {
+			s.Do("SET", "fence", absolute(test.fence, now))
+		}
+		reply := s.Do("EVAL", stopped(readScript(t, "left"), now), 3, "lock", "shares", "fence", "me", absolute(test.token, now), 30_000)
+		if got := reply.([]any)[1]; got != test.want {
+			t.Errorf("%s: got %v, want %d", test.name, got, test.want)
+		}
+	}
+}
+
+// Garnet's set_repl raises an error, and its replication ID is zeros.
+func TestATicketWorksOnAServerWithoutSetRepl(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	onGarnet := func(name string) string {
+		flags, body, _ := strings.Cut(readScript(t, name), "\n")
+		return flags + `
+local function garnet(call)
+  return function(name, ...)
+    if name ~= 'INFO' then return call(name, ...) end
+    return (string.gsub(call(name, ...), 'master_replid:%x+', 'master_replid:' .. string.rep('0', 40)))
+  end
+end
+local redis = setmetatable({call = garnet(redis.call), pcall = garnet(redis.pcall), set_repl = error}, {__index = redis})
+` + body
+	}
+
+	reply := s.Do("EVAL", onGarnet("greet"), 2, "marker", "roll", "", 0, 0, 30_000_000, "", "me", "", "", "").([]any)
+	seen, ticket := reply[1], reply[3]
+	if got, err := s.Try("EVAL", onGarnet("beat"), 2, "marker", "roll", ticket, "me", seen); err != nil || got == int64(0) {
+		t.Errorf("a heartbeat with the ticket %q: got %v, %v, want its time", ticket, got, err)
+	}
 }

@@ -31,6 +31,8 @@ func Quarantine(t *testing.T, open func(t *testing.T, addr string) driver.Backen
 		"a crash with an append-only file keeps locks":  loggedCrash,
 		"a failover that lacks a lock pauses":           lossyFailover,
 		"a flush tells the holder, and pauses nobody":   flush,
+		"a flush tells a holder that renews by hand":    flushOfManualLease,
+		"a handle is resumed during a pause":            resumeInPause,
 		"an idle client signs off, and is no witness":   idleClient,
 		"a closed client signs off":                     closedClient,
 	} {
@@ -209,6 +211,37 @@ func flush(r *rollRig) {
 	r.hold(r.client(s.Addr), "job")
 	if got := paused(s); got != 0 {
 		r.Errorf("got a pause of %v, want none", got)
+	}
+}
+
+func flushOfManualLease(r *rollRig) {
+	s := testserver.StartRedis(r.T, testserver.RedisOptions{})
+	lease := r.hold(r.client(s.Addr).With(pawl.Options{RenewEvery: -1}), "job")
+	s.Do("FLUSHALL")
+	r.awaitLoss(lease)
+}
+
+func resumeInPause(r *rollRig) {
+	s := testserver.StartRedis(r.T, testserver.RedisOptions{})
+	producer := r.client(s.Addr)
+	handle, err := r.hold(producer, "job").Detach(r.Context())
+	if err != nil {
+		r.Fatal(err)
+	}
+	producer.Close()
+	s.Pause(30 * time.Second)
+	s.Do("PEXPIRE", "lock:job", 60_000)
+
+	resumed := make(chan error, 1)
+	worker := r.client(s.Addr)
+	go func() {
+		_, err := worker.Resume(r.Context(), handle)
+		resumed <- err
+	}()
+	polltest.Until(r.T, "the waiting worker has renewed the lock", func() bool { return s.Do("PTTL", "lock:job").(int64) > 60_000 })
+	s.SkipPauses()
+	if err := <-resumed; err != nil {
+		r.Errorf("got %v, want the lease after the pause", err)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
@@ -93,6 +94,25 @@ func TestExclusionAfterARestartTakesTheDiskOrAQuarantine(t *testing.T) {
 		}
 		if p := r.Promises; p.Exclusive.Answer != test.exclusive || p.Durable.Answer != test.durable || p.Quorum.Answer != doctor.No || p.Fencing.Answer != doctor.Yes {
 			t.Errorf("%s, %s: got the promises %+v, want exclusive %s and durable %s", test.set, test.url, p, test.exclusive, test.durable)
+		}
+	}
+}
+
+func TestATTLThatOutlastsThePauseIsNotExclusive(t *testing.T) {
+	t.Parallel()
+	url := "redis://" + testserver.StartRedis(t, testserver.RedisOptions{}).Addr
+	for _, test := range []struct {
+		query string
+		ttl   time.Duration
+		want  doctor.Answer
+	}{
+		{"", 120 * time.Second, doctor.Yes},
+		{"", 121 * time.Second, doctor.No},
+		{"?quarantine=5m", 121 * time.Second, doctor.Yes},
+	} {
+		r := examine(t, url+test.query, func(o *doctor.Options) { o.TTL = test.ttl })
+		if got := r.Promises.Exclusive; got.Answer != test.want {
+			t.Errorf("a TTL of %v with %q: got %+v, want %s", test.ttl, test.query, got, test.want)
 		}
 	}
 }

@@ -1,0 +1,171 @@
+package coretest_test
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testkit/backendtest"
+	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/memory"
+)
+
+// A pausingStore is like Redis: it can pause its grants, and tells a holder when it doubts a lease.
+type pausingStore struct {
+	driver.Backend
+	until   atomic.Pointer[time.Time]
+	renewer atomic.Value
+}
+
+// A pausedError implements retry.Pause.
+type pausedError time.Duration
+
+func (pausedError) Error() string { return "paused" }
+func (pausedError) Unwrap() error { return driver.ErrRefused }
+
+func (e pausedError) PausedFor() (atLeast, atMost time.Duration, ok bool) {
+	return time.Duration(e), time.Duration(e), true
+}
+
+func (s *pausingStore) pause(d time.Duration) { s.until.Store(new(time.Now().Add(d))) }
+
+func (s *pausingStore) doubt(key string) {
+	s.renewer.Load().(driver.Renewer).RenewNow([]string{key})
+	synctest.Wait()
+}
+
+func (s *pausingStore) Traits() driver.Traits {
+	traits := s.Backend.Traits()
+	traits.Pace = 30 * time.Second
+	return traits
+}
+
+func (s *pausingStore) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	s.renewer.Store(c.Renewer)
+	if until := s.until.Load(); until != nil && time.Until(*until) > 0 {
+		return driver.Grant{}, pausedError(time.Until(*until))
+	}
+	return s.Backend.Acquire(ctx, c)
+}
+
+// withPausingStore runs test with a client of a pausingStore, and another one that never meets a pause.
+func withPausingStore(t *testing.T, o *pawl.Options, test func(t *testing.T, s *pausingStore, c, other *pawl.Client)) {
+	synctest.Test(t, func(t *testing.T) {
+		store := new(memory.Store)
+		s := &pausingStore{Backend: memory.New(store)}
+		c, other := newClient(t, s, o), newClient(t, memory.New(store), &pawl.Options{TTL: 10 * time.Second, RenewEvery: -1})
+		defer c.Close()
+		defer other.Close()
+		test(t, s, c, other)
+	})
+}
+
+func TestResumeWaitsForAPauseThatOutlastsTheTTL(t *testing.T) {
+	withPausingStore(t, nil, func(t *testing.T, s *pausingStore, c, other *pawl.Client) {
+		handle := detach(t, acquire(t, other.Mutex("k")))
+		s.pause(41 * time.Second)
+		began := time.Now()
+		_, err := c.Resume(t.Context(), handle)
+		if took := time.Since(began); err != nil || took < 41*time.Second || took > 42*time.Second {
+			t.Errorf("got %v after %v, want the lease after 41s", err, took)
+		}
+	})
+}
+
+func TestACancellationEndsTheWaitOfResume(t *testing.T) {
+	withPausingStore(t, nil, func(t *testing.T, s *pausingStore, c, other *pawl.Client) {
+		handle := detach(t, acquire(t, other.Mutex("k")))
+		s.pause(41 * time.Second)
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(5250*time.Millisecond, cancel)
+		began := time.Now()
+		_, err := c.Resume(ctx, handle)
+		if took := time.Since(began); !errors.Is(err, context.Canceled) || took != 5250*time.Millisecond {
+			t.Errorf("got %v after %v, want the cancellation after 5.25s", err, took)
+		}
+	})
+}
+
+// The first worker may have written with the token, so the second must not get it.
+func TestAWaitingResumeDoesNotKeepTheLockOfADeadWorker(t *testing.T) {
+	withPausingStore(t, nil, func(t *testing.T, s *pausingStore, c, _ *pawl.Client) {
+		handle := detach(t, acquire(t, c.With(pawl.Options{TTL: 10 * time.Second}).Mutex("k")))
+		link := &backendtest.Faulty{Backend: s.Backend}
+		dead := newClient(t, link, nil)
+		defer dead.Close()
+		if _, err := dead.Resume(t.Context(), handle); err != nil {
+			t.Fatal(err)
+		}
+		link.Fail(driver.ErrRefused)
+		defer link.Heal()
+
+		s.pause(41 * time.Second)
+		if _, err := c.Resume(t.Context(), handle); !errors.Is(err, pawl.ErrLost) {
+			t.Errorf("got %v, want ErrLost", err)
+		}
+	})
+}
+
+func TestADoubtTellsAHolderThatRenewsByHandOfItsLoss(t *testing.T) {
+	withPausingStore(t, &pawl.Options{RenewEvery: -1}, func(t *testing.T, s *pausingStore, c, _ *pawl.Client) {
+		lease := acquire(t, c.Mutex("k"))
+		state, err := s.Inspect(t.Context(), "k", driver.Query{Limit: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Release(t.Context(), state.Holders[0].Claim); err != nil {
+			t.Fatal(err)
+		}
+		s.doubt("k")
+		if err := lease.Check(0); !errors.Is(err, pawl.ErrLost) {
+			t.Errorf("got %v, want ErrLost", err)
+		}
+	})
+}
+
+func TestADoubtGivesAHolderThatRenewsByHandNoTime(t *testing.T) {
+	withPausingStore(t, &pawl.Options{TTL: 30 * time.Second, RenewEvery: -1}, func(t *testing.T, s *pausingStore, c, other *pawl.Client) {
+		lease := acquire(t, c.Mutex("k"))
+		time.Sleep(20 * time.Second)
+		s.doubt("k")
+		if err := lease.Check(0); err != nil {
+			t.Errorf("a lease that the store has: got %v, want it kept", err)
+		}
+		time.Sleep(10*time.Second + time.Millisecond)
+		if _, err := other.Mutex("k").TryAcquire(t.Context()); err != nil {
+			t.Errorf("after the TTL: got %v, want the key free", err)
+		}
+	})
+}
+
+func TestOnlyAJobTellsTheStoreItsOwnTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		got := map[string][]time.Duration{}
+		store := memory.New(nil)
+		c := newClient(t, &backendtest.Faulty{
+			Backend: store,
+			OnAcquire: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+				got[c.Key] = append(got[c.Key], c.OwnTTL)
+				return store.Acquire(ctx, c)
+			},
+			OnRenew: func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+				got[c.Key] = append(got[c.Key], c.OwnTTL)
+				return store.Renew(ctx, c)
+			},
+		}, &pawl.Options{TTL: time.Minute})
+		defer c.Close()
+
+		resumeShared(t, c, detach(t, acquire(t, c.Mutex("lock"))))
+		resumeShared(t, c, detach(t, acquire(t, c.Once("job", 2*time.Minute).Lock())))
+		want := map[string][]time.Duration{"lock": {0, 0, 0}, "job": {time.Minute, time.Minute, time.Minute}}
+		if !maps.EqualFunc(got, want, slices.Equal) {
+			t.Errorf("got %v for the acquire, the detach and the resume, want %v", got, want)
+		}
+	})
+}
