@@ -5,6 +5,7 @@ package fanout
 import (
 	"iter"
 	"sync"
+	"time"
 )
 
 // Each calls f for each of items, with at most limit calls running at a time. It starts the calls in
@@ -20,6 +21,36 @@ func Each[T any](limit int, items []T, f func(i int, item T)) {
 		})
 	}
 	calls.Wait()
+}
+
+// stragglerTime is the least time for which [Most] waits for the last calls.
+const stragglerTime = 50 * time.Millisecond
+
+// Most calls f for each of items concurrently. Once all calls but spare have returned, it waits for the
+// others for as long again, and at least 50 ms. Those that take longer go on in the background.
+func Most[T any](spare int, items []T, f func(T)) {
+	began := time.Now()
+	done := make(chan struct{}, len(items))
+	for _, item := range items {
+		go func() {
+			f(item)
+			done <- struct{}{}
+		}()
+	}
+
+	open := len(items)
+	for ; open > spare; open-- {
+		<-done
+	}
+	patience := time.NewTimer(max(stragglerTime, time.Since(began)))
+	defer patience.Stop()
+	for ; open > 0; open-- {
+		select {
+		case <-done:
+		case <-patience.C:
+			return
+		}
+	}
 }
 
 // Map yields the result of f for each of items, in their order, with at most limit calls running at a
