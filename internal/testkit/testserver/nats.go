@@ -4,9 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"net"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -33,11 +31,17 @@ func StartNATS(t testing.TB, n int, args ...string) []*NATS {
 // StartNATSOn is StartNATS for servers that reach each other through peers, unless that is nil.
 func StartNATSOn(t testing.TB, peers *Peers, n int, args ...string) []*NATS {
 	t.Helper()
-	skipIfShort(t)
-	program := filepath.Join(checkout(), ".bin/nats/nats-server")
-	if _, err := os.Stat(program); err != nil {
-		Miss(t, "nats", err.Error()+": .ci/nats builds it")
-	}
+	return startNATS(t, unpacked(t, "nats", "nats-server"), peers, n, args)
+}
+
+// StartOlderNATS starts one server of the version in tools/nats-older.
+func StartOlderNATS(t testing.TB, args ...string) *NATS {
+	t.Helper()
+	return startNATS(t, unpacked(t, "nats", "nats-server-older"), nil, 1, args)[0]
+}
+
+func startNATS(t testing.TB, program string, peers *Peers, n int, args []string) []*NATS {
+	t.Helper()
 	addrs := freeAddrs(t, 2*n)
 	defer starting.take(t)()
 	var servers []*NATS

@@ -32,6 +32,35 @@ func TestNATS(t *testing.T) {
 	}
 }
 
+func TestASingleNATSServerWithAClusterName(t *testing.T) {
+	t.Parallel()
+	config := filepath.Join(t.TempDir(), "nats.conf")
+	noError(t, os.WriteFile(config, []byte("cluster { name: n0 }"), 0o600))
+	url := "nats://" + testserver.StartOlderNATS(t, "-c", config).Addr
+	for _, r := range []*doctor.Report{examine(t, url), examine(t, url, probing), examine(t, url)} { // before and after the first lock
+		if f := of(r, "NATS-REPLICAS"); !strings.Contains(f.What, "single server") || r.Promises.Quorum.Answer != doctor.No {
+			t.Errorf("got %+v and %+v, want a single server", f, r.Promises.Quorum)
+		}
+	}
+
+	conn, err := nats.Connect(url, nats.Timeout(time.Minute))
+	noError(t, err)
+	defer conn.Close()
+	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(time.Minute))
+	noError(t, err)
+	bucket, err := js.Stream(t.Context(), "KV_pawl")
+	noError(t, err)
+	damaged := bucket.CachedInfo().Config
+	damaged.Replicas = 3
+	_, err = js.UpdateStream(t.Context(), damaged)
+	noError(t, err)
+	r := examine(t, url)
+	expect(t, r, "NATS-REPLICAS", doctor.Fail)
+	if f := of(r, "NATS-REPLICAS"); !strings.Contains(f.What, "won't load it") {
+		t.Errorf("got %q, want the damage", f.What)
+	}
+}
+
 func TestNATSClusters(t *testing.T) {
 	t.Parallel()
 	servers := testserver.StartNATS(t, 3)

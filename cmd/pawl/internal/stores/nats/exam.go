@@ -53,15 +53,22 @@ func (e *exam) nats(ctx context.Context) error {
 		return err
 	}
 	e.Report.Kind = "NATS " + conn.ConnectedServerVersion()
-	clustered := conn.ConnectedClusterName() != ""
+	single, err := nats.SingleServer(ctx, conn, bucket)
+	if err != nil {
+		return err
+	}
+	ownJetStream, _ := conn.ConnectedServerJetStream() // a leaf node without it uses that of its hub
 	replicas := opening.Number(e.URL, "replicas")
-	if replicas == 0 && clustered {
+	if replicas == 0 && !single && conn.ConnectedClusterName() != "" {
 		replicas = 3
 	}
 	if bucket != nil {
 		replicas = bucket.Config.Replicas
 	}
-	e.natsReplicas(replicas, clustered, bucket)
+	e.natsReplicas(replicas, single, ownJetStream, bucket)
+	if single {
+		replicas = 1
+	}
 	e.keys(bucket)
 	durable := doctor.Cell{Answer: doctor.Unsure, Why: "a power failure may lose the latest locks (NATS-FLUSH)"}
 	e.Found(natsFlush, doctor.Unknown, "", "set sync_interval: always in the jetstream block of the server's configuration",
@@ -76,7 +83,7 @@ func (e *exam) nats(ctx context.Context) error {
 
 // natsReplicas checks how many servers store the bucket. The argument bucket is nil if it does not
 // exist yet.
-func (e *exam) natsReplicas(replicas int, clustered bool, bucket *jetstream.StreamInfo) {
+func (e *exam) natsReplicas(replicas int, single, ownJetStream bool, bucket *jetstream.StreamInfo) {
 	behind := 0
 	if bucket != nil && bucket.Cluster != nil {
 		for _, r := range bucket.Cluster.Replicas {
@@ -90,13 +97,15 @@ func (e *exam) natsReplicas(replicas int, clustered bool, bucket *jetstream.Stre
 	if bucket == nil {
 		more = "remove replicas from the URL"
 	}
-	leafOfCluster := bucket != nil && bucket.Cluster != nil && bucket.Cluster.Name != ""
 	switch {
-	case !clustered && !leafOfCluster && opening.SeveralHosts(e.URL):
+	case single && ownJetStream && opening.SeveralHosts(e.URL):
 		e.Found(natsReplicas, doctor.Fail, "", "list only one server, or join the servers into a cluster", "the URL lists several hosts, but this server is not in a cluster: locks are rejected")
-	case !clustered && replicas > 1:
+	case single && replicas > 1 && bucket != nil:
+		e.Found(natsReplicas, doctor.Fail, "", "before the next restart, upgrade all clients and take any lock, as with pawl run any-key -- true. Don't delete the bucket",
+			"the bucket names %d replicas, but its server is not in a cluster, and won't load it after a restart", replicas)
+	case single && replicas > 1:
 		e.Found(natsReplicas, doctor.Fail, "", "remove replicas from the URL", "the URL requests %d replicas, but this server is not in a cluster", replicas)
-	case !clustered:
+	case single:
 		e.Found(natsReplicas, doctor.Pass, "", "", "the locks are on a single server, which is not in a cluster")
 	case replicas < 3:
 		e.Found(natsReplicas, doctor.Warn, "", more, "the locks are on only %s of the cluster: a single failure stops clients from acquiring and renewing locks", plain.Count(replicas, "server", "servers"))
