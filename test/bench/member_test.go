@@ -38,6 +38,11 @@ var makers = map[string]func(t testing.TB, addrs []string) *peer{
 
 	quarantinedPawl: newQuarantinedPawl,
 
+	"pawl-multi":      func(t testing.TB, a []string) *peer { return newPawlMulti(t, a, 2) },
+	"redislock-multi": func(t testing.TB, a []string) *peer { return newRedislockMulti(t, a, 2) },
+	"pawl-once":       newPawlOnce,
+	"set-nx":          newSetNX,
+
 	"pawl on rueidis":    func(t testing.TB, a []string) *peer { return newPawlOn(t, rueidis.New(rueidisClient(t, a[0]))) },
 	"redsync on rueidis": func(t testing.TB, a []string) *peer { return newRedsyncOnRueidis(t, a[0]) },
 	"rueidislock":        func(t testing.TB, a []string) *peer { return newRueidislock(t, a[0], "rueidislock", false) },

@@ -41,6 +41,14 @@ var languages = []language{
 	{"threads", "pawl", "redis-py", loadScript("/usr/bin/python3", "throughput.py", "threads")},
 }
 
+// A multi has two keys. A job runs once and does nothing, and its peer is a SET NX that is never deleted.
+var multiAndOnce = []language{
+	{"Go,multi", "pawl-multi", "redislock-multi", loadGo},
+	{"ioredis,multi", "pawl-multi", "node-redlock-multi", loadScript("node", "throughput.mjs", "ioredis")},
+	{"Go,once", "pawl-once", "set-nx", loadGo},
+	{"ioredis,once", "pawl-once", "set-nx", loadScript("node", "throughput.mjs", "ioredis")},
+}
+
 // startRedis starts a server on which l can lock immediately.
 func (l language) startRedis(t testing.TB) *servers {
 	redis := newServers(t, 1)
@@ -56,7 +64,11 @@ func (l language) startRedis(t testing.TB) *servers {
 // checkQuarantine checks that the warm-up has used a quarantine if l has one, and only then. With a
 // quarantine, a lock's fence key names the server process between its two colons.
 func (l language) checkQuarantine(t testing.TB, redis *servers) {
-	fence, _ := redis.all[0].Do("GET", "pawl.fence:{lock:order/1}").(string)
+	key := "order/1"
+	if l.pawl == "pawl-multi" {
+		key += "/0"
+	}
+	fence, _ := redis.all[0].Do("GET", "pawl.fence:{lock:"+key+"}").(string)
 	if want := l.pawl == quarantinedPawl; fence == "" || strings.Contains(fence, "::") == want {
 		t.Fatalf("got the fence %q, want that of a grant with quarantine = %t", fence, want)
 	}
@@ -78,14 +90,24 @@ func loadScript(program string, args ...string) func(testing.TB, string, string,
 // TestThroughput compares each language with its peer on Redis, with a new key for each lock.
 // Its subtests are LANGUAGE/CALLERS/NETWORK, such as Node/64/1ms and asyncio/1/loopback.
 func TestThroughput(t *testing.T) {
+	compareThroughput(t, "Throughput on Redis", languages, "loopback", delay.String())
+}
+
+// TestMultiAndOnce is like TestThroughput, for a multi and for a job that runs once per period. Its subtests are
+// LANGUAGE,RECIPE/CALLERS/NETWORK, such as ioredis,once/64/1ms.
+func TestMultiAndOnce(t *testing.T) {
+	compareThroughput(t, "Multi and once on Redis", multiAndOnce, delay.String())
+}
+
+func compareThroughput(t *testing.T, title string, rows []language, networks ...string) {
 	if *installed == "" {
 		t.Skip("make bench-throughput runs it")
 	}
 	const warmUp = 4 // Node's compiler needs a few seconds.
-	table := newReport(t, "Throughput on Redis").table("A new key for each lock. Pairs are pawl / peer, and sums are client + private server",
+	table := newReport(t, title).table("A new key for each lock. Pairs are pawl / peer, and sums are client + private server",
 		"client", "peer", "callers", "network", "ratio (range)", "locks a second", "CPU µs per lock", "Redis CPU µs per lock", "peak MiB")
-	for _, l := range languages {
-		for _, network := range []string{"loopback", delay.String()} {
+	for _, l := range rows {
+		for _, network := range networks {
 			for _, callers := range []string{"1", "64"} {
 				t.Run(l.name+"/"+callers+"/"+network, func(t *testing.T) {
 					redis := l.startRedis(t)

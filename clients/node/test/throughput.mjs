@@ -1,4 +1,4 @@
-// A load process of make bench-throughput: throughput.mjs ioredis|url pawl|pawl-quarantine|node-redlock REDIS-URL CALLERS.
+// A load process of make bench-throughput: throughput.mjs ioredis|url LIBRARY REDIS-URL CALLERS.
 // For each line of its input, it locks new keys for that many milliseconds, and prints the number of locks.
 // If the line also has a key, it holds that key for 1 ms each time, and prints the longest wait too.
 import { performance } from "node:perf_hooks";
@@ -7,7 +7,18 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
 const [mode, library, url, callers] = process.argv.slice(2);
-const acquire = await (library === "node-redlock" ? openRedlock() : openPawl());
+const JOB_INTERVAL = 3_600_000;
+const NOTHING_TO_RELEASE = { release() {} };
+const libraries = {
+  "pawl": () => openPawl((client, key) => client.mutex(key).acquire()),
+  "pawl-quarantine": () => openPawl((client, key) => client.mutex(key).acquire(), { quarantineMs: 60_000 }),
+  "pawl-multi": () => openPawl((client, key) => client.multi([client.mutex(`${key}/0`), client.mutex(`${key}/1`)]).acquire()),
+  "pawl-once": () => openPawl((client, key) => client.once(key, JOB_INTERVAL).run(() => NOTHING_TO_RELEASE)),
+  "node-redlock": () => openRedlock((key) => [key]),
+  "node-redlock-multi": () => openRedlock((key) => [`${key}/0`, `${key}/1`]),
+  "set-nx": openSetNX,
+};
+const acquire = await libraries[library]();
 let [locks, longestWait] = [0, 0];
 
 for await (const line of createInterface({ input: process.stdin })) {
@@ -35,15 +46,22 @@ async function competeUntil(end, key) {
   }
 }
 
-async function openPawl() {
+async function openPawl(lock, options = {}) {
   const { Client } = await import("pawlock");
-  const options = library === "pawl-quarantine" ? { quarantineMs: 60_000 } : {};
   const client = new Client(mode === "url" ? url : new (await import("ioredis")).default(url), options);
-  return (key) => client.mutex(key).acquire();
+  return (key) => lock(client, key);
 }
 
-async function openRedlock() {
+async function openRedlock(keysOf) {
   const [{ default: Redis }, { default: Redlock }] = await Promise.all([import("ioredis"), import("redlock")]);
   const redlock = new Redlock([new Redis(url)], { retryCount: -1 });
-  return (key) => redlock.acquire([key], 30_000);
+  return (key) => redlock.acquire(keysOf(key), 30_000);
+}
+
+async function openSetNX() {
+  const redis = new (await import("ioredis")).default(url);
+  return async (key) => {
+    if (!(await redis.set(`job:${key}`, 1, "PX", JOB_INTERVAL, "NX"))) throw new Error(`the job ${key} was skipped`);
+    return NOTHING_TO_RELEASE;
+  };
 }
