@@ -78,6 +78,9 @@ func transcript(s redisScene, options []any) (lines []string, slow bool) {
 		if strings.Contains(line, "pawl-resumed/") { // A marker is a plain mutex, whose key follows a random ID.
 			continue
 		}
+		if c.is("inspect.lua") && strings.Contains(line, "own") { // Unlike pawl serve, Node remembers when its job began.
+			continue
+		}
 		for _, r := range varyingParts {
 			line = r.pattern.ReplaceAllString(line, r.with)
 		}

@@ -10,7 +10,7 @@ import { stage, times } from "./stage.mjs";
 test("the checks per key do not grow with the keys", async () => {
   const checksPerKey = async (keys) => {
     let checks = 0;
-    await acquireAll(times(keys, () => async () => ({ signal: new AbortController().signal, check: () => checks++, countRun() {} })), 0);
+    await acquireAll(times(keys, () => async () => ({ onLoss() {}, check: () => checks++, countRun() {} })), 0);
     return checks / keys;
   };
   assert.equal(await checksPerKey(4), await checksPerKey(40));
@@ -71,7 +71,7 @@ test("a multi starts over after its own loss, even if an observer has replaced t
     const check = () => {
       if (isLost) throw new LockLostError("lost");
     };
-    return { signal: new AbortController().signal, check, countRun() {}, release() {} };
+    return { onLoss() {}, check, countRun() {}, release() {} };
   };
   await acquireAll([take], Infinity);
   assert.equal(attempts, 2);

@@ -1,5 +1,6 @@
 // Implements the requests of the pawl serve HTTP API inside this process, directly on Redis. It must behave like the Go
 // server: see serve/waiter.go, serve/lease.go and serve/hold.go.
+import { stopwatch } from "../clock.js";
 import { PawlError } from "../errors.js";
 import { isOverrun, periodAfterGrant } from "../period.js";
 import { heldError, pausedFor } from "../protocol.js";
@@ -96,6 +97,7 @@ export class RedisStore implements Store {
         noteResponse(call);
         waitedForHolder ||= held !== undefined;
         if (claim.every && !waitedForHolder) shortenPeriod(claim, (fields.late_ms ?? 0) + now() - began);
+        if (claim.every && !held) startAge(claim);
         // The lease counts from when the winning attempt was sent.
         if (!held) return { token: BigInt(claim.token), left_ms: lasts(claim.ttl, sent - began), waited_ms: Math.floor(sent - began), handle: claim, renew_within_ms: this.#renewWithin };
         if (sent >= waitEnd) throw heldError(`${describe(request)}: ${describeHeld(held)}`, [held.holder], isOverrun(claim.every, held.holder));
@@ -171,15 +173,24 @@ export class RedisStore implements Store {
     if (problem) throw new PawlError(`${describe(request)}: ${problem}`);
   }
 
-  /**
-   * Returns the milliseconds left in the period of a lock from once(). The lock's handle does not say when the period began,
-   * but the token is the time of the grant, so this compares the token with the server's clock.
-   */
+  /** Returns the milliseconds left in the period of a lock from once(). */
   async #restOfPeriod(request: Request, claim: StoredClaim): Promise<number> {
-    const [time] = await this.#backend.inspect(request, claim.names, 1);
-    const age = ageOf(claim.token, integer(request, time)) ?? 0;
+    const age = claim.age?.() ?? await this.#readAge(request, claim);
     return Math.max(Math.ceil(claim.every - age), 0);
   }
+
+  /** A handle does not say when the period began. But the token is the time of the grant, so the server's clock tells. */
+  async #readAge(request: Request, claim: StoredClaim): Promise<number> {
+    const [time] = await this.#backend.inspect(request, claim.names, 1);
+    return ageOf(claim.token, integer(request, time)) ?? 0;
+  }
+}
+
+/** Times a granted once job in this process, which saves a round trip in each renewal and in the release. */
+function startAge(claim: StoredClaim): void {
+  const atReply = ageOf(claim.token, claim.grantedAt) ?? 0;
+  const sinceReply = stopwatch();
+  claim.age = () => atReply + sinceReply();
 }
 
 /** Counts the lateMs for which a granted once job has waited for Redis towards its period. */
