@@ -18,51 +18,91 @@ func (j *Job) handleLeftovers(asked bool) (abandoned []proc.Process, err error) 
 	switch {
 	case j.tree.Empty():
 		return nil, nil
-	case asked, j.Leftovers == "kill":
-		return nil, j.holdUntilSurvivorsExit(<-j.stopInTime())
+	case asked:
+		return nil, j.stopLeftovers(j.newReprieve())
+	case j.Leftovers == "kill":
+		return nil, j.stopLeftovers(reprieve{})
 	case j.Leftovers == "wait":
 		j.noteLeftovers(j.tree.Processes(), "waiting until all have exited")
 		return nil, j.waitForAll()
 	case j.LeaveHeld: // a step may start a server for the next step
 		j.noteLeftovers(j.tree.Processes(), "pawl can't stop leftover processes if the lock is lost later")
 		return nil, nil
+	case j.Leftovers == "auto" && j.IsInit:
+		return nil, j.endContainer(j.waitForWorkers())
 	case j.Leftovers == "auto":
-		if abandoned, err = j.waitForWorkers(); len(abandoned) > 0 || err != nil {
-			return abandoned, err
+		// One of the processes may be a server that the command has deployed, so nothing may stop them
+		// from now on, not even pawl's death.
+		j.tree.Detach()
+		j.over.Store(true)
+		j.endedLocked = true
+		if abandoned = j.waitForWorkers(); len(abandoned) > 0 {
+			return abandoned, nil
 		}
 	}
 	j.noteLeftovers(j.tree.Processes(), "the lock is released anyway")
 	return nil, nil
 }
 
-// waitForAll waits until the tree is empty. It stops the tree when --max-runtime passes.
+func (j *Job) stopLeftovers(r reprieve) error {
+	return j.holdUntilSurvivorsExit(<-j.stopInTime(r))
+}
+
+// endContainer stops all leftover processes, of which working are those that pawl has waited for. When
+// PID 1 exits, the kernel would kill them without a warning, and after the release.
+func (j *Job) endContainer(working []proc.Process) error {
+	const consequence = "stopping them, because pawl is PID 1"
+	switch {
+	case j.tree.Empty():
+		return nil
+	case !j.mayGoOn():
+		return j.lost()
+	case j.cutShort != nil:
+		return j.stopLeftovers(j.newReprieve())
+	case len(working) > 0:
+		j.Say("%s; %s", stillRunning(working), consequence)
+	default:
+		j.noteLeftovers(j.tree.Processes(), consequence)
+	}
+	return j.stopLeftovers(reprieve{})
+}
+
+// waitForAll waits until the tree is empty. It stops the tree after --max-runtime, a stop signal or a
+// release request that stands for one, and as --on-lost says.
 func (j *Job) waitForAll() error {
 	for !j.tree.Empty() {
-		overtime, err := j.holdForLeftovers(leftoverPoll)
-		if err != nil {
-			return err
-		}
-		if overtime {
+		switch j.pauseForLeftovers() {
+		case releaseRequested:
+			j.cutShort = j.RequestSignal // the command would have died of it
+			fallthrough
+		case stopSignal:
+			return j.stopLeftovers(j.newReprieve())
+		case overtime:
 			return j.stopAfterMaxRuntime()
+		case ctrlZ:
+			j.suspend(proc.GetsCtrlC(j.NewGroup))
+		}
+		if !j.mayGoOn() {
+			return j.lost()
 		}
 	}
 	return nil
 }
 
-// waitForWorkers waits for the working processes, until [proc.LeftoverLimit] or --max-runtime has
-// passed, and returns those that remain. It does not stop them then, because one may be a server that
-// the command has deployed.
-func (j *Job) waitForWorkers() ([]proc.Process, error) {
-	began, told, overtime := time.Now(), false, false
+// waitForWorkers waits for the working processes, and returns those that remain when it gives up. It
+// stops none of them.
+func (j *Job) waitForWorkers() []proc.Process {
+	began, told := time.Now(), false
+	end := began.Add(proc.LeftoverLimit)
 	var listed time.Time
 	for !j.tree.Empty() {
 		waited := time.Since(began)
-		giveUp := overtime || waited >= proc.LeftoverLimit
+		giveUp := !time.Now().Before(end) || !j.mayWait()
 		if giveUp || time.Since(listed) >= min(waited/10, silentWait) { // a listing is expensive on a busy host
 			listed = time.Now()
 			working := j.tree.Working()
 			if len(working) == 0 || giveUp {
-				return working, nil
+				return working
 			}
 			if waited >= silentWait && !told {
 				told = true
@@ -71,41 +111,69 @@ func (j *Job) waitForWorkers() ([]proc.Process, error) {
 			}
 		}
 
-		var err error
-		if overtime, err = j.holdForLeftovers(leftoverPoll); err != nil {
-			return nil, err
+		switch j.pauseForLeftovers() {
+		case stopSignal, releaseRequested:
+			if j.IsInit { // only PID 1 gets a container's signal, and must pass it on
+				return j.tree.Working()
+			}
+			// The sender may have signalled the workers too, and they need the lock for their clean-up.
+			if j.StopTimeout < time.Until(end) {
+				end, told = time.Now().Add(j.StopTimeout), true
+				j.Note("releasing the lock within %s, without stopping any process (see --stop-timeout)", plain.Duration(j.StopTimeout))
+			}
+		case ctrlZ: // the user wants the terminal back, and a server must not stay frozen
+			j.tree.Continue()
+			end = time.Now()
+		case overtime:
+			end = time.Now()
 		}
 	}
-	return nil, nil
+	return nil
 }
 
-// holdForLeftovers holds the lock for up to d, and reports whether --max-runtime has passed meanwhile. It
-// stops the leftover processes if a signal or a release request asks for that. With --on-lost=kill it
-// also stops them if the lease is lost or about to expire.
-func (j *Job) holdForLeftovers(d time.Duration) (overtime bool, err error) {
+// mayWait reports whether the lease allows waitForWorkers to go on. Only PID 1 needs time to stop the
+// processes before the lease expires.
+func (j *Job) mayWait() bool {
+	if j.mayGoOn() {
+		return true
+	}
+	return !j.IsInit && j.leases.Check(0) == nil
+}
+
+// An interruption is what has ended a pause in the wait for leftover processes.
+type interruption int
+
+const (
+	uninterrupted    interruption = iota
+	stopSignal                    // it is now in Job.cutShort
+	releaseRequested              // and the signal of --on-request would have stopped the command
+	ctrlZ
+	overtime // --max-runtime has passed
+)
+
+// pauseForLeftovers holds the lock until it is time to look at the leftover processes again.
+func (j *Job) pauseForLeftovers() interruption {
 	select {
 	case s := <-j.signals:
 		if proc.Stops(s) {
 			// After a Ctrl-C, this call records that the terminal has already signalled the
 			// leftover processes, so that they are not signalled twice.
 			j.pass(s)
-			return false, j.holdUntilSurvivorsExit(<-j.stopInTime())
+			j.cutShort = s
+			return stopSignal
 		}
 	case r := <-j.requests:
-		// The command has already exited. If the --on-request signal would have stopped it,
-		// stop its leftover processes instead.
 		j.passRequest(r)
 		if proc.Stops(j.RequestSignal) {
-			return false, j.holdUntilSurvivorsExit(<-j.stopInTime())
+			return releaseRequested
 		}
+	case <-j.suspends:
+		return ctrlZ
 	case <-j.overtime:
-		return true, nil
-	case <-time.After(d):
+		return overtime
+	case <-time.After(leftoverPoll):
 	}
-	if !j.mayGoOn() {
-		return false, j.lost()
-	}
-	return false, nil
+	return uninterrupted
 }
 
 func (j *Job) noteLeftovers(left []proc.Process, consequence string) {
@@ -115,6 +183,9 @@ func (j *Job) noteLeftovers(left []proc.Process, consequence string) {
 }
 
 func (j *Job) reportAbandoned(left []proc.Process, exit proc.Exit) {
+	if len(left) == 0 {
+		return
+	}
 	j.Say("%s exited with %d, but %s, and now without the lock %s", j.name(), exit.Code, stillRunning(left), j.names())
 	j.More("to leave a server running, pass --leftovers warn; for workers, pass --leftovers wait or --leftovers kill")
 }

@@ -13,15 +13,15 @@ var (
 	ErrOverran = errors.New("the command ran too long")
 )
 
-// ErrLeftovers means that the lock was released while processes of the command were still running.
-// The job has already named them.
+// ErrLeftovers means that the command has succeeded, but that the lock was released while its processes
+// were still running. The job has already named them.
 var ErrLeftovers = errors.New("the command has left processes running")
 
 // ErrNotKept means that the command was not started because its lease had too little time left.
 var ErrNotKept = errors.New("could not keep it")
 
 // An ExitError has the exit status of a failed command, or the signal that pawl received before
-// it could start the command.
+// it could start the command, or while it waited for the command's processes.
 type ExitError struct{ proc.Exit }
 
 // Error implements the error interface.
