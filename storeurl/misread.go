@@ -67,6 +67,9 @@ func (u *URL) escapedPath() string {
 const unexpanded = `://|^(localhost)?/(:memory:$|\.\.?/|~/|\$)|\$\{`
 
 func escapeUnexpanded(path string) string {
+	if !strings.ContainsAny(path, ":~$") && !strings.Contains(path, "./") {
+		return path // the usual case compiles no regular expression
+	}
 	return regexp.MustCompile(unexpanded).ReplaceAllStringFunc(path, func(part string) string { return percent.Encode(part, ":.~$") })
 }
 

@@ -2,14 +2,18 @@ package main
 
 import (
 	"fmt"
+	"io"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
 func (s *lockedScript) awaitRenewerExit() {
@@ -19,12 +23,93 @@ func (s *lockedScript) awaitRenewerExit() {
 
 func TestAForcedReleaseStopsTheScriptAndItsStep(t *testing.T) {
 	t.Parallel()
-	s := startLockedScript(t, "exec bash script", "", "12s", `bash -c 'echo $$ >step; . ./build'`) // the step survives TERM
-	step := awaitPID(t, s.dir, "step")
+	for name, firstLine := range map[string]string{"plain": "", "under timeout": `pawl() { timeout 1h pawl "$@"; }`} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startLockedScript(t, "exec bash script", firstLine, "12s", `bash -c 'echo $$ >step; . ./build'`) // the step survives TERM
+			step := awaitPID(t, s.dir, "step")
+			forceHolder(t, s.url)
+			s.awaitRenewerExit()
+			if alive(step) {
+				t.Fatal("got a live step")
+			}
+			if ws := s.wait(); !ws.Signaled() || !strings.Contains(s.stderr.String(), `LOCK LOST "k"`) {
+				t.Errorf("got wait status %#x and %q, want a stopped script, and a message", ws, s.stderr)
+			}
+		})
+	}
+}
+
+func TestTheLossIsReportedToAFileOrSocket(t *testing.T) {
+	t.Parallel()
+	// The script writes more than pawl, so it would overwrite a line that pawl has only appended.
+	const script = `cd "$1"; trap 'printf "%0500d\n" 0 >&2; exit' TERM; pawl acquire -q k --ttl 12 --for-pid $$ || exit; touch ready; sleep 600 & wait`
+	for name, open := range map[string]func(*testing.T) (write, read *os.File){
+		"file": func(t *testing.T) (write, read *os.File) {
+			write, err := os.Create(filepath.Join(t.TempDir(), "log"))
+			if err == nil {
+				read, err = os.Open(write.Name())
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			return write, read
+		},
+		"socket": func(t *testing.T) (write, read *os.File) {
+			ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return os.NewFile(uintptr(ends[0]), "write"), os.NewFile(uintptr(ends[1]), "read")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir, url := t.TempDir(), fileURL(t)
+			write, read := open(t)
+			defer read.Close()
+			cmd := exec.Command("bash", "-c", "exec 2>&3 3>&-; "+script, "bash", dir)
+			cmd.ExtraFiles = []*os.File{write}
+			run := startCommand(t, url, cmd)
+			write.Close()
+			awaitFile(t, dir, "ready")
+			forceHolder(t, url)
+			run.wait()
+			if said, err := io.ReadAll(read); err != nil || !strings.Contains(string(said), `LOCK LOST "k"`) {
+				t.Errorf("got %q and %v, want the loss", said, err)
+			}
+		})
+	}
+}
+
+func TestTheStepsOfPID1AreKilledForAsLongAsItRuns(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("takes 15 s")
+	}
+	if !hasNamespaces() {
+		t.Skip("needs PID namespaces")
+	}
+	// Each step would run for ever, so the count rises only while they are killed.
+	const steps = `while :; do echo yes >working; echo step >>steps; sleep 600; done`
+	s := startLockedScript(t, "exec unshare --fork --pid --mount-proc --kill-child setsid bash script", "", "12s", steps)
+	count := func() int { return len(words(t, filepath.Join(s.dir, "steps"))) }
 	forceHolder(t, s.url)
-	s.awaitRenewerExit()
-	if ws := s.wait(); !ws.Signaled() || alive(step) || !strings.Contains(s.stderr.String(), `LOCK LOST "k"`) {
-		t.Errorf("got wait status %#x and a live step: %t, want both stopped, and a message", ws, alive(step))
+	polltest.Until(t, "the end of the first step", func() bool { return count() > 1 })
+	time.Sleep(9 * time.Second) // pawl gives up on other scripts after 8 s
+	before := count()
+	polltest.Until(t, "the end of further steps", func() bool { return count() > before+2 })
+}
+
+func TestALockThatRedisHasLostStopsTheScript(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	dir := t.TempDir()
+	run := startBash(t, "redis://"+server.Addr, `pawl acquire k --for-pid $$ && touch "$1/ready" && sleep 600; true`, dir)
+	awaitFile(t, dir, "ready")
+	server.Do("FLUSHALL")
+	if ws := run.wait(); !ws.Signaled() || !strings.Contains(run.stderr.String(), "the store has lost it") {
+		t.Errorf("got wait status %#x and %q, want a stopped script, and the reason", ws, run.stderr)
 	}
 }
 
@@ -52,7 +137,7 @@ func TestTheRenewerStopsNoOtherScript(t *testing.T) {
 	}{
 		{"its own release", "exec bash script", "", release},
 		{"--on-lost ignore", "exec bash script", "export PAWL_ON_LOST=ignore", force},
-		{"another process group", "exec bash script", `pawl() { timeout 1h pawl "$@"; }`, force},
+		{"another process group", "exec bash script", `pawl() { setsid --wait pawl "$@"; }`, force},
 		{"a shell with -i", "exec bash --norc -i script", "", force},
 		{"a shell that ignores Ctrl-Z", "exec bash script", "trap '' TSTP", force},
 	} {
@@ -85,4 +170,15 @@ func TestAKilledScriptKeepsItsLockUntilItsStepExits(t *testing.T) {
 	}
 	touch(t, dir, "done")
 	polltest.Until(t, "the release, in spite of the daemon and the sleep", func() bool { return !isHeld(t, url, "k") })
+}
+
+func TestTheManualsScriptRunsItselfUnderTheLock(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	script := fenced(t, "commands.md", "sh")[0] + `pawl show -q deploy && echo "$PAWL_LOCK $1" >>"${0%/*}/log"`
+	// A shell writes the file. A descriptor of this process could reach another test's child, and make it busy.
+	run := startCommand(t, fileURL(t), exec.Command("sh", "-c", `printf %s "$1" >"$2" && chmod +x "$2" && exec "$2" "a b"`, "sh", script, filepath.Join(dir, "deploy.sh")))
+	if ws := run.wait(); ws != 0 || read(t, filepath.Join(dir, "log")) != "deploy a b\n" {
+		t.Errorf("got wait status %#x and %q, want one run under the lock, with its argument", ws, run.stderr)
+	}
 }

@@ -13,7 +13,8 @@ func (p *program) watchCommand() *cobra.Command {
 		Use:   "watch [PREFIX...]",
 		Short: "Watch locks being acquired and released",
 		Long: `Watch all locks, or those whose names start with a PREFIX. On a terminal pawl shows a table; otherwise it prints
-one line per event. It polls every --interval, so it can miss changes between polls. On Ctrl-C it exits with 0.
+one line per event. It polls every --interval, so it can miss changes between polls. After a poll that took
+more than half a second, it rests at least as long. On Ctrl-C it exits with 0.
 
 The events are:
 

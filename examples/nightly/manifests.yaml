@@ -12,7 +12,8 @@ spec:
     spec:
       # A failed report uses up the period, so a retry would skip it and succeed, hiding the failure.
       backoffLimit: 0
-      # A pod that never starts would block all later Jobs. Keep this above --max-runtime.
+      # A pod that never starts would block all later Jobs. Keep this above --max-runtime, plus 10 minutes
+      # for an outage of the store.
       activeDeadlineSeconds: 25200
       template:
         spec:

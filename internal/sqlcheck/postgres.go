@@ -40,10 +40,15 @@ FROM parts JOIN pg_class c ON c.oid = id WHERE relpersistence = 'u' LIMIT 1`).Sc
 
 // subscribed returns a flaw if logical replication writes to the lock table, unless that risk was
 // accepted. A server that hides its subscriptions has none.
+//
+// Before version 14, only a superuser may read pg_subscription.oid, so the query finds a subscription by
+// its name, which is unique in a database.
 func subscribed(ctx context.Context, conn *sql.Conn) (*Flaw, error) {
 	var name, comment string
 	err := conn.QueryRowContext(ctx, withParts+`SELECT quote_ident(subname), `+tableComment+`
-FROM parts JOIN pg_subscription_rel ON srrelid = id JOIN pg_subscription s ON s.oid = srsubid WHERE subenabled LIMIT 1`).Scan(&name, &comment)
+FROM parts JOIN pg_subscription_rel ON srrelid = id
+JOIN pg_subscription ON subname = (pg_identify_object_as_address('pg_subscription'::regclass, srsubid, 0)).object_names[1]
+WHERE subenabled AND subdbid = (SELECT oid FROM pg_database WHERE datname = current_database()) LIMIT 1`).Scan(&name, &comment)
 	switch {
 	case errors.Is(err, sql.ErrNoRows), hidden(err):
 		return nil, nil

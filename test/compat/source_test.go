@@ -97,7 +97,7 @@ func objectsIn(t *testing.T, dir string, shown func(string) bool) (all []object)
 	inspect(t, dir, func(file string, n ast.Node) {
 		s, ok := n.(*ast.StructType)
 		isOutput := strings.HasPrefix(file, "cmd/") || strings.HasPrefix(file, "serve/")
-		isPrivate := file == "cmd/pawl/forpid.go" // only pawl's own renewer reads that message
+		isPrivate := strings.Contains(file, "/forpid") // only pawl's own renewer reads that message
 		if !ok || !isOutput || isPrivate {
 			return
 		}

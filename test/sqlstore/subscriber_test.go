@@ -37,6 +37,14 @@ func TestALogicalSubscriberGrantsNoLocks(t *testing.T) {
 	if !strings.Contains(err.Error(), "COMMENT ON TABLE pawl_lock IS 'pawl: one writer'") {
 		t.Errorf("got %v, want the statement that accepts the risk", err)
 	}
+
+	// Before version 14, this is the default. The permissions of a column belong to one database.
+	run(subscriber, "REVOKE SELECT (oid) ON pg_subscription FROM PUBLIC")
+	addPlainUser(t, subscriber)
+	asPlainUser := openURL(t, "postgres://"+subscriber.name+"@"+subscriber.addr()+"/"+subscriber.name+patient)
+	defer asPlainUser.Close()
+	want(t, "an ordinary user", try(t, asPlainUser, mutex(testserver.Unique(), time.Hour)), driver.ErrUnsupported)
+
 	run(subscriber, "COMMENT ON TABLE pawl_lock IS 'pawl: one writer'")
 	want(t, "accepted", grants(subscriber), nil)
 	run(subscriber, "COMMENT ON TABLE pawl_lock IS NULL")

@@ -3,6 +3,7 @@ package listing
 import (
 	"context"
 	"encoding/json"
+	"iter"
 	"regexp"
 	"slices"
 	"strconv"
@@ -107,6 +108,58 @@ func TestADistantStoreWithManyLocksIsSurveyed(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A slowList needs a tenth of a second for each holder, and records when each listing begins.
+type slowList struct {
+	driver.Backend
+	began chan time.Time
+}
+
+func (s slowList) List(ctx context.Context, prefix string) iter.Seq2[driver.Holder, error] {
+	return func(yield func(driver.Holder, error) bool) {
+		s.began <- time.Now()
+		for h, err := range s.Backend.List(ctx, prefix) {
+			time.Sleep(100 * time.Millisecond)
+			if !yield(h, err) {
+				return
+			}
+		}
+	}
+}
+
+// timedLines records when each line is written.
+type timedLines struct{ at []time.Time }
+
+func (l *timedLines) Write(line []byte) (int, error) {
+	l.at = append(l.at, time.Now())
+	return len(line), nil
+}
+
+func TestWatchPrintsDuringASlowPassAndRestsAfterIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const locks = 50
+		store, out := slowList{memory.New(nil), make(chan time.Time, 10)}, new(timedLines)
+		for i := range locks {
+			hold(t, store, strconv.Itoa(i))
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 17*time.Second)
+		defer cancel()
+		if err := (Survey{Backend: store, Out: out}).Watch([]string{""}, time.Second, false, ctx.Done()); err != nil {
+			t.Fatal(err)
+		}
+
+		first, second := <-store.began, <-store.began
+		if got := second.Sub(first); got != 10*time.Second {
+			t.Errorf("got the second pass after %v, want 5s for the first, and 5s of rest", got)
+		}
+		if len(out.at) != 1+locks {
+			t.Fatalf("got %d lines, want resync, and each lock once", len(out.at))
+		}
+		if got := out.at[1].Sub(first); got != slowPass {
+			t.Errorf("got the first lock after %v, want %v", got, slowPass)
+		}
+	})
 }
 
 func TestTablesFitTheTerminal(t *testing.T) {

@@ -51,31 +51,69 @@ type watchEvent struct {
 // events.
 func (s Survey) Watch(prefixes []string, interval time.Duration, asJSON bool, stopped <-chan struct{}) error {
 	w := watcher{Survey: s, prefixes: prefixes, json: asJSON, table: !asJSON && console.IsScreen(s.Out)}
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
 	for first := true; ; first = false {
-		var locks map[string]lockSeen
-		var err error
-		looked := make(chan struct{})
-		go func() { // in the background, so that a slow store does not delay stopping
-			defer close(looked)
-			locks, err = w.look()
-		}()
-		select {
-		case <-looked:
-		case <-stopped:
+		began := time.Now()
+		result, err := w.poll(first, stopped)
+		switch {
+		case err != nil:
+			return err
+		case result == nil:
 			return w.end()
+		case result.err != nil && first:
+			return StoreError{result.err}
 		}
-		if err != nil && first {
-			return StoreError{err}
-		}
-		if err := w.reportChanges(locks, err); err != nil {
+		took := time.Since(began)
+		if err := w.reportChanges(result.locks, result.err); err != nil {
 			return err
 		}
+
+		rest := interval - time.Since(began)
+		if result.err == nil && took > slowPass {
+			rest = max(rest, took) // or a store with many locks would be listed without a break
+		}
 		select {
-		case <-tick.C:
+		case <-time.After(rest):
 		case <-stopped:
 			return w.end()
+		}
+	}
+}
+
+// slowPass is the longest listing that needs no rest afterwards, and no output before it is complete.
+const slowPass = 500 * time.Millisecond
+
+// A pass is the result of one listing.
+type pass struct {
+	locks map[string]lockSeen
+	err   error
+}
+
+// poll lists the locks, or returns nil if stopped is closed before that is done. If first is set, it
+// prints the locks of a slow listing as they come. Its error is that of the output.
+func (w *watcher) poll(first bool, stopped <-chan struct{}) (*pass, error) {
+	done, partial := make(chan *pass, 1), make(chan map[string]lockSeen, 1)
+	began, due := time.Now(), slowPass
+	progress := func(locks map[string]lockSeen) {
+		if first && time.Since(began) >= due && len(partial) == 0 {
+			due = 2 * time.Since(began) // each report sorts all locks so far
+			partial <- maps.Clone(locks)
+		}
+	}
+	go func() { // in the background, so that a slow store does not delay stopping
+		locks, err := w.look(progress)
+		done <- &pass{locks, err}
+	}()
+
+	for {
+		select {
+		case locks := <-partial:
+			if err := w.reportChanges(locks, nil); err != nil {
+				return nil, err
+			}
+		case result := <-done:
+			return result, nil
+		case <-stopped:
+			return nil, nil
 		}
 	}
 }
@@ -88,18 +126,19 @@ func (w *watcher) end() error {
 	return nil
 }
 
-// look polls the store, and returns the locks that are held.
-func (w *watcher) look() (map[string]lockSeen, error) {
+// look polls the store, and returns the locks that are held. After each holder, it calls progress with
+// the locks so far.
+func (w *watcher) look(progress func(map[string]lockSeen)) (map[string]lockSeen, error) {
 	locks := map[string]lockSeen{}
 	for _, prefix := range w.prefixes {
-		if err := w.list(prefix, locks); err != nil {
+		if err := w.list(prefix, locks, progress); err != nil {
 			return nil, err
 		}
 	}
 	return locks, nil
 }
 
-func (w *watcher) list(prefix string, locks map[string]lockSeen) error {
+func (w *watcher) list(prefix string, locks map[string]lockSeen, progress func(map[string]lockSeen)) error {
 	return w.each(prefix, func(h pawl.Holder, err error) bool {
 		l := locks[h.Key]
 		// If the watched prefixes overlap, the listing of an earlier prefix may already have added h.
@@ -110,10 +149,11 @@ func (w *watcher) list(prefix string, locks map[string]lockSeen) error {
 			l.waiting = -1
 		case !known:
 			l.waiting = h.Waiting
-			l.holders = append(l.holders, h)
+			l.holders = append(slices.Clip(l.holders), h) // a copy, because the old list may be being printed
 			slices.SortFunc(l.holders, func(a, b pawl.Holder) int { return strings.Compare(a.ID, b.ID) })
 		}
 		locks[h.Key] = l
+		progress(locks)
 		return true
 	})
 }

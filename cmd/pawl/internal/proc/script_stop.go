@@ -3,8 +3,8 @@
 package proc
 
 import (
+	"os"
 	"regexp"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -17,7 +17,25 @@ func (s *Script) Stoppable() bool {
 	if len(found) == 0 {
 		return false
 	}
-	return found[0].group == syscall.Getpgrp() && !interactive(found[0])
+	group := found[0].group
+	sameGroup := group == syscall.Getpgrp() || isGroupAboveTimeout(group)
+	return sameGroup && !interactive(found[0])
+}
+
+// isGroupAboveTimeout reports whether this process runs under the command timeout, which creates a
+// process group of its own, and whether that command was started from group.
+func isGroupAboveTimeout(group int) bool {
+	own := syscall.Getpgrp()
+	found, _ := listProcessesIf(func(pid int) bool { return pid == own })
+	if len(found) == 0 {
+		return false
+	}
+	leader := found[0]
+	if leader.Name != "timeout" && leader.Name != "gtimeout" {
+		return false
+	}
+	above, err := syscall.Getpgid(leader.parent)
+	return err == nil && above == group
 }
 
 // interactive reports whether p is an interactive shell. Such a shell runs $(COMMAND) in its own group.
@@ -41,12 +59,14 @@ func (s *Script) Signal(sig syscall.Signal) {
 
 // Stop sends SIGTERM to the script and its descendants, and SIGKILL to those that remain after grace.
 // The script comes first, or it could start its next step.
+//
+// The kernel drops SIGKILL for PID 1, so Stop kills the steps of such a script for as long as it runs.
 func (s *Script) Stop(grace time.Duration) {
 	for _, p := range s.processes() {
 		p.signal(syscall.SIGTERM)
 		p.signal(syscall.SIGCONT)
 	}
-	for began := time.Now(); time.Since(began) < grace+patience; time.Sleep(lastLook / 5) {
+	for began := time.Now(); time.Since(began) < grace+patience || s.pid == 1; time.Sleep(lastLook / 5) {
 		left := s.processes()
 		if len(left) == 0 {
 			return
@@ -60,10 +80,43 @@ func (s *Script) Stop(grace time.Duration) {
 	}
 }
 
-// Tell writes line to the script's standard error, if the system lets it do so without waiting. The
-// caller can't keep that file open, because a reader of a pipe would then wait for the caller.
-func (s *Script) Tell(line []byte) {
-	fd, err := syscall.Open("/proc/"+strconv.Itoa(s.pid)+"/fd/2", syscall.O_WRONLY|syscall.O_APPEND|syscall.O_NONBLOCK|syscall.O_NOCTTY|syscall.O_CLOEXEC, 0)
+// MustShareStderr reports whether f is the script's standard error, and of a kind that another process can
+// write to only through an inherited descriptor. A socket can't be opened, and in a regular file the
+// script would overwrite a line that was appended.
+func (s *Script) MustShareStderr(f *os.File) bool {
+	own, err := f.Stat()
+	if err != nil {
+		return false
+	}
+	isSocket := own.Mode()&os.ModeSocket != 0
+	if !isSocket && !own.Mode().IsRegular() {
+		return false
+	}
+	scripts, err := os.Stat(descriptorDirectory(s.pid) + "2")
+	return err == nil && os.SameFile(own, scripts)
+}
+
+// tellTimeout is how long a stalled reader can delay Tell.
+const tellTimeout = 50 * time.Millisecond
+
+// Tell writes line to the script's standard error: through inherited if [Script.MustShareStderr] says so,
+// and otherwise if the system lets it open that file without waiting. The caller can't keep a pipe open
+// for this, because its reader would then wait for the caller.
+func (s *Script) Tell(line []byte, inherited *os.File) {
+	if s.MustShareStderr(inherited) {
+		written := make(chan struct{})
+		go func() {
+			defer close(written)
+			_, _ = inherited.Write(line)
+		}()
+		select {
+		case <-written:
+		case <-time.After(tellTimeout):
+		}
+		return
+	}
+
+	fd, err := syscall.Open(descriptorDirectory(s.pid)+"2", syscall.O_WRONLY|syscall.O_APPEND|syscall.O_NONBLOCK|syscall.O_NOCTTY|syscall.O_CLOEXEC, 0)
 	if err != nil {
 		return
 	}

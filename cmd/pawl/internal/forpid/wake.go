@@ -1,4 +1,4 @@
-package main
+package forpid
 
 import (
 	"context"
@@ -9,14 +9,15 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/internal/handle"
 )
 
 // Only Linux has abstract sockets, which leave no file behind. A renewer that can't be woken
 // notices a release at its next renewal.
 const canWakeRenewer = runtime.GOOS == "linux"
 
-// wakeRenewers tells the renewers of hs on this machine, if any, to check their locks.
-func wakeRenewers(hs handles) {
+// Wake tells the renewers of hs on this machine, if any, to check their locks.
+func Wake(hs []handle.Handle) {
 	if !canWakeRenewer {
 		return
 	}
@@ -31,7 +32,7 @@ func wakeRenewers(hs handles) {
 	}
 }
 
-// renewWhenWoken renews l in the background after each wakeRenewers, until this process exits.
+// renewWhenWoken renews l in the background after each [Wake], until this process exits.
 // Any local user can write to the socket, so only the store's response may end the lease, and
 // the renewals are paced.
 func renewWhenWoken(l *pawl.Lease) {
