@@ -107,7 +107,8 @@ func TestALockThatRedisHasLostStopsTheScript(t *testing.T) {
 	dir := t.TempDir()
 	run := startBash(t, "redis://"+server.Addr, `pawl acquire k --for-pid $$ && touch "$1/ready" && sleep 600; true`, dir)
 	awaitFile(t, dir, "ready")
-	server.Do("FLUSHALL")
+	server.Kill()
+	server.Start()
 	if ws := run.wait(); !ws.Signaled() || !strings.Contains(run.stderr.String(), "the store has lost it") {
 		t.Errorf("got wait status %#x and %q, want a stopped script, and the reason", ws, run.stderr)
 	}
