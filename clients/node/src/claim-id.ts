@@ -1,6 +1,10 @@
 import { randomBytes, randomUUID } from "node:crypto";
 import { closeSync, openSync, readSync } from "node:fs";
 
+const DIGITS = 20;
+const IDS_PER_READ = 32;
+
+let unusedDigits = "";
 let mockedIds = 0;
 
 /**
@@ -27,11 +31,26 @@ export function isSingleUse(id: string): boolean {
   return /\.(05[\d~]+|[\d~]{1,12})$/.test(id);
 }
 
-/** Returns 20 random hex digits, or undefined if there is no /dev/urandom, or this process may not read it. */
+/**
+ * Returns 20 random hex digits, or undefined if there is no /dev/urandom, or this process may not read it.
+ *
+ * A read for each ID would add half to the CPU time of a lock, so the IDs of one tick share a read. The rest is dropped
+ * before any of their requests can get a response, so a snapshot has unused digits only if it also has a lock in progress.
+ */
 function kernelDigits(): string | undefined {
+  if (!unusedDigits) {
+    unusedDigits = readKernelDigits() ?? "";
+    process.nextTick(() => (unusedDigits = ""));
+  }
+  const digits = unusedDigits.slice(0, DIGITS);
+  unusedDigits = unusedDigits.slice(DIGITS);
+  return digits || undefined;
+}
+
+function readKernelDigits(): string | undefined {
   if (process.platform === "win32") return undefined;
   try {
-    const bytes = Buffer.alloc(10);
+    const bytes = Buffer.alloc((IDS_PER_READ * DIGITS) / 2);
     const file = openSync("/dev/urandom", "r");
     try {
       return readSync(file, bytes) === bytes.length ? bytes.toString("hex") : undefined;

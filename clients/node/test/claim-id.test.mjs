@@ -3,6 +3,7 @@ import crypto from "node:crypto";
 import fs from "node:fs";
 import { platform } from "node:process";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 
 import { isSingleUse, newId } from "./internals.mjs";
 
@@ -14,7 +15,20 @@ test("IDs differ although Node's generator repeats itself, as in copies of a mem
   assert.notEqual(newId(), newId());
 });
 
-test("a process that may not read /dev/urandom uses Node's generator", (t) => {
+test("only the IDs of one tick share a read, so an idle process keeps no digits for a snapshot", { skip: platform === "win32" }, async (t) => {
+  t.mock.method(crypto, "randomUUID", () => UUID);
+  await setImmediate();
+  const reads = t.mock.method(fs, "readSync").mock;
+  assert.equal(new Set(Array.from({ length: 40 }, newId)).size, 40);
+  assert.equal(reads.callCount(), 2);
+
+  await setImmediate();
+  newId();
+  assert.equal(reads.callCount(), 3);
+});
+
+test("a process that may not read /dev/urandom uses Node's generator", async (t) => {
+  await setImmediate();
   t.mock.method(crypto, "randomUUID", () => UUID);
   t.mock.method(fs, "openSync", () => assert.fail("access denied"));
   assert.equal(newId(), UUID);

@@ -12,7 +12,10 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-var nodeSeeds = flag.Uint64("node-seeds", 60, "how many seeds to run with Node's client")
+var (
+	nodeSeeds     = flag.Uint64("node-seeds", 60, "how many seeds to run with Node's client")
+	firstNodeSeed = flag.Uint64("first-node-seed", 0, "the first of them")
+)
 
 func TestNodeGivesNoTwoHoldersOutsideTheStatedLimits(t *testing.T) {
 	total := playInNode(t, setup{})
@@ -38,7 +41,8 @@ func playInNode(t *testing.T, s setup) map[string]int {
 	node := startNode(t, compileNodePackage(t))
 
 	total := map[string]int{}
-	for s.seed = range *nodeSeeds {
+	for i := range *nodeSeeds {
+		s.seed = *firstNodeSeed + i
 		var w *world
 		synctest.Test(t, func(t *testing.T) {
 			s.newClient = node.begin(t).newClient
