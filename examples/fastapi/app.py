@@ -4,7 +4,7 @@ import asyncio
 import logging
 import os
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import asynccontextmanager
 from typing import Annotated
 
 import pawlock
@@ -15,7 +15,7 @@ from fastapi.responses import JSONResponse
 from pawlock.prometheus import PrometheusObserver
 from prometheus_client.multiprocess import MultiProcessCollector
 from sqlalchemy import func, make_url, select, text
-from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 REDIS_URL = os.environ.get("REDIS_URL", "redis://localhost:6379")
@@ -26,7 +26,10 @@ REPORT_SECONDS = int(os.environ.get("REPORT_SECONDS", "10"))
 REPORT_MAX_HOLD_SECONDS = 60  # Otherwise one hung report would block all later ones.
 
 # One client per process. It is never closed, because your tests may run lifespan repeatedly.
-locks = pawlock.Client(REDIS_URL, observer=PrometheusObserver())
+# max_hold limits hung work, and PostgreSQL ends the transaction of a worker that is frozen for that long.
+locks = pawlock.Client(
+    REDIS_URL, wait=WAIT_SECONDS, ttl=TTL_SECONDS, max_hold=TTL_SECONDS, observer=PrometheusObserver()
+)
 # READ COMMITTED suffices here, because one key covers all rows that a transaction reads and writes.
 engine = create_async_engine(
     make_url(os.environ["DATABASE_URL"]).set(drivername="postgresql+asyncpg"),
@@ -68,7 +71,7 @@ async def write_report() -> None:
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     # Use migrations in a real service. The lock keeps workers from creating the tables concurrently.
-    async with locks.mutex("schema"), engine.begin() as connection:
+    async with locks.mutex("schema", wait=300, max_hold=300), engine.begin() as connection:
         await connection.run_sync(Base.metadata.create_all)
         await connection.execute(text(pawlock.fence_table("postgres")))
     scheduler = AsyncIOScheduler()
@@ -88,17 +91,11 @@ CounterId = Annotated[int, Path(ge=0, lt=2**31)]
 
 @app.post("/counters/{id}/increment")
 async def increment(id: CounterId) -> dict[str, int]:
-    async with fenced(f"counter/{id}") as session:
+    async with locks.mutex(f"counter/{id}").transaction(sessions) as session:
         counter = await session.get(Counter, id) or Counter(id=id, value=0)
         counter.value += 1
         session.add(counter)
     return {"value": counter.value}
-
-
-def fenced(key: str) -> AbstractAsyncContextManager[AsyncSession]:
-    # max_hold limits hung work, and PostgreSQL ends the transaction of a worker that is frozen for that long.
-    lock = locks.mutex(key, wait=WAIT_SECONDS, ttl=TTL_SECONDS, max_hold=TTL_SECONDS)
-    return lock.transaction(sessions)
 
 
 @app.exception_handler(pawlock.PawlError)

@@ -327,7 +327,7 @@ func TestAServerThatDoesNotAnswer(t *testing.T) {
 	}
 }
 
-// update does what docs/guides/fencing-more.md describes.
+// update does what docs/guides/fencing-other.md describes.
 func update(ctx context.Context, locks *pawl.Client, client *clientv3.Client) error {
 	guard := fenceetcd.New(client, nil)
 

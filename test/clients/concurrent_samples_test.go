@@ -264,7 +264,7 @@ func TestConcurrentCallersOfTheORMRecipes(t *testing.T) {
 	sqlalchemy := change(t, blocks(t, "guides/fencing.md", "python", "from sqlalchemy")[0], "wait=20, max_hold=30", "wait=600, max_hold=600")
 	asyncSQLAlchemy := change(t, sqlalchemy, "orm import sessionmaker", "ext.asyncio import async_sessionmaker as sessionmaker", "def ", "async def ",
 		"with ", "async with ", "session.get", "await session.get")
-	typeORM := change(t, blocks(t, "guides/fencing-more.md", "js", "function deposit")[0], "20_000", "600_000")
+	typeORM := change(t, blocks(t, "guides/fencing-sql.md", "js", "function deposit")[0], "20_000", "600_000", "30_000", "600_000")
 	inPython := func(t *testing.T, sample string) *exec.Cmd {
 		return python(t, "python-orms", "-c", pythonCallers+sample+sqlalchemyCallers)
 	}

@@ -215,6 +215,7 @@ type pausePoint int
 const (
 	atWrite pausePoint = iota + 1
 	atCommit
+	atFence
 )
 
 // pauseTriggers stand in for a slow disk, so neither a cancel request nor a timeout interrupts them.

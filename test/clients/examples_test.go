@@ -45,7 +45,7 @@ func TestTheFastAPIExample(t *testing.T) {
 func testFastAPIMistakes(t *testing.T, e example) {
 	const (
 		last  = `@app.get("/metrics")`
-		begin = `fenced(f"counter/{id}")`
+		begin = `locks.mutex(f"counter/{id}").transaction(sessions)`
 	)
 	// The guide's trap: the lock is a decorator, and a dependency commits.
 	const decorated = `
@@ -64,9 +64,7 @@ async def decorated(id: int, session: Annotated[AsyncSession, Depends(committing
 @app.post("/counters/{id}/unlocked")
 `+change(t, e.excerpt(t, "async def increment", "\n\n\n"), begin, "sessions.begin()", "def increment", "def unlocked")+`
 @app.post("/counters/{id}/unfenced")
-`+change(t, e.excerpt(t, "async def increment", "@app.exception_handler"), "def fenced", "@asynccontextmanager\nasync def fenced",
-			"return lock.transaction(sessions)", "async with lock, sessions.begin() as session:\n        yield session",
-			"fenced(", "locked(", "def increment", "def unfenced")+"\n"+last,
+`+change(t, e.excerpt(t, "async def increment", "\n\n\n"), ".transaction(sessions)", ", sessions.begin()", "def increment", "def unfenced")+"\n"+last,
 		"REPORT_SECONDS / 2", "REPORT_SECONDS",
 	), "add", "decorated")
 }
@@ -98,13 +96,14 @@ func testHungJob(t *testing.T, e example, env ...string) {
 
 // nestJSMistakes returns the replacements that prepare e for testMistakes.
 func nestJSMistakes(t *testing.T, e example) []string {
-	const last, fence = `  @Get("metrics")`, `await lease.fence(manager, "postgres");`
+	const last, begin = `  @Get("metrics")`, "this.locks.mutex(`counter/${id}`).transaction(this.db, \"postgres\", "
 	interceptor := blocks(t, "guides/frameworks.md", "ts", "import type")[0]
 	// run gets the Observable, and must refuse it.
 	hasty := change(t, interceptor[strings.Index(interceptor, "@Injectable"):], "LockInterceptor", "HastyInterceptor",
 		"return from(", "return (", "lastValueFrom(next.handle())", "next.handle()")
-	unfenced := change(t, e.excerpt(t, "  @Post(", last), fence, "", "fenced", "locked")
-	unlocked := change(t, e.excerpt(t, "  @Post(", "\n\n"), "this.fenced(`counter/${id}`, ", "this.db.transaction(")
+	handler := e.excerpt(t, "  @Post(", "\n\n")
+	unlocked := change(t, handler, begin, "this.db.transaction(")
+	unfenced := change(t, handler, begin, "this.locks.mutex(`counter/${id}`).run(() => this.db.transaction(", "\n    });", "\n    }));")
 	route := func(name, code string) string { return change(t, code, "increment", name) + "\n" }
 	return []string{
 		"@Controller()", `import { UseInterceptors } from "@nestjs/common";` + "\n" + interceptor + hasty + "@Controller()",

@@ -25,25 +25,62 @@ type outcome struct {
 	commits int
 }
 
+var (
+	committed  = outcome{"success", 1}
+	lockFailed = outcome{"lock-error", 0}
+	failed     = outcome{"error", 0}
+	cancelled  = outcome{"cancelled", 0}
+)
+
+// A hangUpKind is what a caller's cancellation interrupts.
+type hangUpKind int
+
+const (
+	cannotHangUp hangUpKind = iota // a Python thread
+	endsTheWait                    // Node's signal
+	endsTheWork                    // Go's context
+	endsTheTask                    // asyncio, in which even a committed task ends as cancelled
+)
+
 // transactionFaults must hold for every sample. No row allows a success without a commit, or a lock
 // error with one.
 var transactionFaults = []struct {
-	name         string
-	run          func(*sampleRun) (told string)
-	want         []outcome
-	needsHangUps bool
+	name        string
+	run         func(*sampleRun) (told string)
+	want        []outcome
+	afterHangUp map[hangUpKind][]outcome // replaces want
+	needsLimits bool
 }{
-	{name: "no fault", run: func(r *sampleRun) string { return r.ask("printed") }, want: []outcome{{"success", 1}}},
-	{name: "a caught SQL error", run: func(r *sampleRun) string { return r.ask("careless") }, want: []outcome{{"error", 0}}},
-	{name: "a loss before the commit", run: strike(atWrite, eraseLocks, noticeLoss), want: []outcome{{"lock-error", 0}}},
-	{name: "a loss during the commit", run: strike(atCommit, eraseLocks, noticeLoss), want: []outcome{{"success", 1}}},
-	{name: "a loss that the release finds", run: strike(atCommit, eraseLocks), want: []outcome{{"success", 1}}},
-	{name: "a hang-up before the commit", run: strike(atWrite, hangUp), needsHangUps: true, want: []outcome{{"success", 1}, {"cancelled", 0}}},
-	{name: "a hang-up during the commit", run: strike(atCommit, hangUp), needsHangUps: true, want: []outcome{{"success", 1}, {"cancelled", 0}, {"cancelled", 1}}},
-	{name: "a dropped connection before the commit", run: strike(atWrite, dropConnection), want: []outcome{{"error", 0}}},
-	{name: "a dropped connection and a loss during the commit", run: strike(atCommit, eraseLocks, noticeLoss, dropConnection), want: []outcome{{"error", 1}}},
-	{name: "a frozen holder", run: freezeHolder, want: []outcome{{"lock-error", 0}, {"error", 0}}},
+	{name: "no fault", run: func(r *sampleRun) string { return r.ask("printed") }, want: []outcome{committed}},
+	{name: "a caught SQL error", run: func(r *sampleRun) string { return r.ask("careless") }, want: []outcome{failed}},
+	{name: "a refused commit", run: refuseCommit, want: []outcome{failed}},
+
+	{name: "a loss before the work", run: strike(atFence, eraseLocks, noticeLoss), want: []outcome{lockFailed}},
+	{name: "a loss in the work", run: strike(atWrite, eraseLocks, noticeLoss), want: []outcome{lockFailed}},
+	{name: "a loss in the commit", run: strike(atCommit, eraseLocks, noticeLoss), want: []outcome{committed}},
+	{name: "a loss that the release finds", run: strike(atCommit, eraseLocks), want: []outcome{committed}},
+
+	{name: "a hang-up before the work", run: strike(atFence, hangUp), afterHangUp: hangUpBeforeTheCommit},
+	{name: "a hang-up in the work", run: strike(atWrite, hangUp), afterHangUp: hangUpBeforeTheCommit},
+	{name: "a hang-up in the commit", run: strike(atCommit, hangUp), afterHangUp: map[hangUpKind][]outcome{
+		endsTheWait: {committed},
+		endsTheWork: {committed},
+		endsTheTask: {committed, cancelled, {"cancelled", 1}},
+	}},
+
+	{name: "a close before the work", run: strike(atFence, closeClient), want: []outcome{lockFailed}},
+	{name: "a close in the work", run: strike(atWrite, closeClient), want: []outcome{lockFailed}},
+	{name: "a close in the commit", run: strike(atCommit, closeClient), want: []outcome{committed}},
+
+	{name: "a broken connection before the work", run: strike(atFence, dropConnection), want: []outcome{failed}},
+	{name: "a broken connection in the work", run: strike(atWrite, dropConnection), want: []outcome{failed}},
+	{name: "a broken connection in the commit", run: strike(atCommit, dropConnection), want: []outcome{{"error", 1}}},
+	{name: "a broken connection and a loss in the commit", run: strike(atCommit, eraseLocks, noticeLoss, dropConnection), want: []outcome{{"error", 1}}},
+
+	{name: "a frozen holder", run: freezeHolder, needsLimits: true, want: []outcome{lockFailed, failed}},
 }
+
+var hangUpBeforeTheCommit = map[hangUpKind][]outcome{endsTheWait: {committed}, endsTheWork: {cancelled}, endsTheTask: {cancelled}}
 
 func testTransactionFaults(t *testing.T, samples []transactionSample, open func(*testing.T) (*sql.DB, string)) {
 	for _, sample := range samples {
@@ -51,21 +88,42 @@ func testTransactionFaults(t *testing.T, samples []transactionSample, open func(
 			t.Parallel()
 			r := startSampleRun(t, sample, open)
 			for _, fault := range transactionFaults {
-				if fault.needsHangUps && !sample.seesHangUps {
+				want := fault.want
+				if fault.afterHangUp != nil {
+					want = fault.afterHangUp[sample.hangUp]
+				}
+				if want == nil || fault.needsLimits && sample.lacksLimits {
 					continue
 				}
+
 				const commits = "SELECT count(*) FROM commits"
 				before, told := r.number(commits), fault.run(r)
 				// This call's fence waits for the earlier transaction, so the count after it is final.
 				if next := r.ask("printed"); next != "success" {
 					t.Fatalf("after %s: got %s for the next call, want success", fault.name, next)
 				}
-				if got := (outcome{told, r.number(commits) - before - 1}); !slices.Contains(fault.want, got) {
-					t.Errorf("%s: got %+v, want one of %+v", fault.name, got, fault.want)
+				if got := (outcome{told, r.number(commits) - before - 1}); !slices.Contains(want, got) {
+					t.Errorf("%s: got %+v, want one of %+v", fault.name, got, want)
 				}
 			}
 		})
 	}
+}
+
+// refuseCommit also checks that the caller gets the database's own error.
+func refuseCommit(r *sampleRun) string {
+	const refusal = "the test refuses this commit"
+	_, err := r.db.Exec(`CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+			RAISE serialization_failure USING MESSAGE = '` + refusal + `';
+		END $$;
+		CREATE TRIGGER refuse AFTER INSERT ON commits FOR EACH ROW EXECUTE FUNCTION refuse()`)
+	must(r.t, err)
+
+	told := r.ask("printed")
+	r.caller.await(refusal)
+	_, err = r.db.Exec("DROP TRIGGER refuse ON commits")
+	must(r.t, err)
+	return told
 }
 
 // strike returns a run in which faults occur while the database pauses the transaction.
@@ -88,8 +146,9 @@ func strike(at pausePoint, faults ...func(*sampleRun)) func(*sampleRun) string {
 	}
 }
 
-func eraseLocks(r *sampleRun) { r.redis.Do("FLUSHALL") }
-func hangUp(r *sampleRun)     { r.ask("hang-up") }
+func eraseLocks(r *sampleRun)  { r.redis.Do("DEL", "lock:"+r.key, "lock:account/2") } // the second key of the multi
+func hangUp(r *sampleRun)      { r.ask("hang-up") }
+func closeClient(r *sampleRun) { r.ask("close") }
 
 // dropConnection also holds back new connections until the transaction has ended. pgx sends a cancel
 // request when its connection breaks, and that could abort the commit just after the pause.
@@ -142,9 +201,10 @@ func freezeHolder(r *sampleRun) string {
 //
 //	printed   calls the sample
 //	careless  calls a copy whose work catches a SQL error
-//	limited   calls a copy with the manual's timeouts, shortened to sampleLimit
+//	limited   calls a copy whose maximum hold is sampleLimit
 //	renew     renews the latest lease
 //	hang-up   cancels the latest call
+//	close     begins to close the client, and responds when the latest lease is lost. Later calls get a new one
 type sampleRun struct {
 	t      *testing.T
 	db     *sql.DB
@@ -162,18 +222,31 @@ CREATE TABLE invoice AS SELECT 42 AS id, false AS paid;
 CREATE TABLE account AS SELECT 1 AS id, 0 AS balance;
 CREATE TABLE counter AS SELECT 1 AS id, 0 AS value;`
 
+const pauseAtFence = `;
+CREATE TRIGGER at_fence AFTER INSERT OR UPDATE ON pawl_fence FOR EACH ROW EXECUTE FUNCTION pause(%d)`
+
 func startSampleRun(t *testing.T, sample transactionSample, open func(*testing.T) (*sql.DB, string)) *sampleRun {
-	cmd := sample.command(t)
 	db, source := open(t)
-	table, _, _ := strings.Cut(sample.key, "/")
-	triggers := change(t, fmt.Sprintf(pauseTriggers, atWrite, atCommit), "ON counter", "ON "+table)
+	createSampleTables(t, db, sample.key)
+	return startCaller(t, sample, db, source, testserver.StartRedis(t, testserver.RedisOptions{}), "")
+}
+
+func createSampleTables(t *testing.T, db *sql.DB, key string) {
+	table, _, _ := strings.Cut(key, "/")
+	triggers := change(t, fmt.Sprintf(pauseTriggers+pauseAtFence, atWrite, atCommit, atFence), "ON counter", "ON "+table)
 	_, err := db.Exec(fencesql.Migration(fencesql.PostgreSQL) + sampleTables + triggers)
 	must(t, err)
+}
+
+// startCaller starts the caller of sample on the database at source. query ends the URL of redis.
+func startCaller(t *testing.T, sample transactionSample, db *sql.DB, source string, redis *testserver.Redis, query string) *sampleRun {
 	address, err := url.Parse(source)
 	must(t, err)
-	r := &sampleRun{t: t, db: db, key: sample.key, redis: testserver.StartRedis(t, testserver.RedisOptions{}), proxy: testserver.StartProxy(t, address.Host)}
+	r := &sampleRun{t: t, db: db, key: sample.key, redis: redis, proxy: testserver.StartProxy(t, address.Host)}
 	address.Host = r.proxy.Addr
-	cmd.Env = append(cmd.Environ(), "REDIS_URL=redis://"+r.redis.Addr, "DATABASE_URL="+address.String())
+
+	cmd := sample.command(t)
+	cmd.Env = append(cmd.Environ(), "REDIS_URL=redis://"+redis.Addr+query, "DATABASE_URL="+address.String())
 	r.caller = startScript(t, cmd)
 	r.pid = cmd.Process.Pid
 	return r

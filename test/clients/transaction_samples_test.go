@@ -63,7 +63,8 @@ func onPostgres(t *testing.T) (*sql.DB, string) { return emptyDatabase(t, fences
 type transactionSample struct {
 	name        string
 	key         string // begins with the table that the sample changes
-	seesHangUps bool   // whether its caller can cancel it. testFaults also hangs up on each service
+	hangUp      hangUpKind
+	lacksLimits bool // pawl sets no timeouts with its library
 	command     func(*testing.T) *exec.Cmd
 }
 
@@ -73,44 +74,66 @@ const (
 )
 
 func goTransactions() []transactionSample {
-	sample := func(name, key, page, begin string) transactionSample {
-		return transactionSample{name, key, true, func(t *testing.T) *exec.Cmd {
-			printed := change(t, blocks(t, page, "go", begin)[0], "15*time.Second", "time.Hour", "5 * time.Second", "time.Hour")
-			write := regexp.MustCompile(`.*"UPDATE .*\n`).FindString(printed)
-			send := func(sql string) string { return fmt.Sprintf("tx.ExecContext(ctx, %q)\n", sql) }
-			code := change(t, callerCode(t, "main.go.txt"), "PRINTED", printed,
-				"CARELESS", change(t, printed, write, write+send(failingSQL)), "LIMITED", change(t, printed, write, send(printedTimeouts(t))+write))
-			return exec.CommandContext(t.Context(), buildGoSample(t, code), "0")
-		}}
+	sample := func(name, key, page string, changes ...string) transactionSample {
+		return goTransaction(name, key, func(t *testing.T) string {
+			all := blocks(t, page, "go", "guard := fencesql")
+			return change(t, all[0], changes...)
+		})
 	}
 	return []transactionSample{
-		sample("Go", "invoice/42", "guides/fencing.md", "guard :="),
-		sample("Go multi", "account/1", "guides/fencing-more.md", "locks :="),
+		sample("Go", "invoice/42", "guides/fencing.md"),
+		sample("Go multi", "account/1", "guides/fencing-sql.md"),
+		sample("Go pgx", "invoice/42", "guides/fencing.md", "fencesql.New(db, fencesql.PostgreSQL)", "fencesql.NewPgx(pool)", "*sql.Tx", "pgx.Tx", "ExecContext", "Exec"),
 	}
 }
 
+func goTransaction(name, key string, code func(*testing.T) string) transactionSample {
+	return transactionSample{name: name, key: key, hangUp: endsTheWork, command: func(t *testing.T) *exec.Cmd {
+		printed := change(t, code(t), "5 * time.Second", "time.Hour", "MaxHold: time.Minute", "MaxHold: time.Hour")
+		write := regexp.MustCompile(`.*(tx\.\w+)\(ctx, "UPDATE .*\n`).FindStringSubmatch(printed)
+		careless := change(t, printed, write[0], write[0]+fmt.Sprintf("%s(ctx, %q)\n", write[1], failingSQL))
+		limited := change(t, printed, "MaxHold: time.Hour", fmt.Sprint("MaxHold: ", sampleLimit.Nanoseconds()))
+		program := change(t, callerCode(t, "main.go.txt"), "PRINTED", printed, "CARELESS", careless, "LIMITED", limited)
+		return exec.CommandContext(t.Context(), buildGoSample(t, program), "0")
+	}}
+}
+
 func nodeTransactions() []transactionSample {
-	sample := func(name, page, begin, send string) transactionSample {
-		return transactionSample{name, "account/1", false, func(t *testing.T) *exec.Cmd {
-			const fence = "await lease.fence("
-			printed := strings.Replace(change(t, blocks(t, page, "js", begin)[0], "20_000", "600_000"), "60_000", "600_000", 1)
-			write := regexp.MustCompile(`(manager.save|UPDATE).*\n`).FindString(printed)
-			cmd := newest(t, nodeModule(t, change(t, callerCode(t, "caller.mjs.txt"), "LIBRARY", name, "PRINTED", printed,
-				"CARELESS", change(t, printed, write, write+fmt.Sprintf(send, failingSQL)+".catch(() => {});\n"),
-				"LIMITED", change(t, printed, fence, fmt.Sprintf(send, printedTimeouts(t))+";\n"+fence))))
+	const update = `await tx.query("UPDATE account SET balance = balance + 10 WHERE id = $1", [id]);`
+	sample := func(name, page, send string, changes ...string) transactionSample {
+		lacksLimits := name == "Kysely" || name == "Drizzle"
+		return transactionSample{name: name, key: "account/1", hangUp: endsTheWait, lacksLimits: lacksLimits, command: func(t *testing.T) *exec.Cmd {
+			printed := change(t, blocks(t, page, "js", "function deposit")[0], changes...)
+			printed = change(t, printed, "waitMs: 20_000, maxHoldMs: 30_000", "waitMs: 600_000, maxHoldMs: 600_000, signal: hangUp.signal")
+			write := regexp.MustCompile(`(tx.save|UPDATE).*\n`).FindString(printed)
+			careless := change(t, printed, write, write+fmt.Sprintf(send, failingSQL)+".catch(() => {});\n")
+			limited := change(t, printed, "maxHoldMs: 600_000", fmt.Sprint("maxHoldMs: ", sampleLimit.Milliseconds()))
+			cmd := newest(t, nodeModule(t, change(t, callerCode(t, "caller.mjs.txt"), "LIBRARY", name, "PRINTED", printed, "CARELESS", careless, "LIMITED", limited)))
 			cmd.Env = append(cmd.Env, "NODE_MODULES="+npmPackage(t, "clients-orms", ""))
 			return cmd
 		}}
 	}
+	// The other libraries get the node-postgres sample, with their own way to send its statement.
+	adapted := func(name, send string) transactionSample {
+		return sample(name, "guides/fencing.md", send, update, fmt.Sprintf(send, "UPDATE account SET balance = balance + 10")+";")
+	}
 	return []transactionSample{
-		sample("TypeORM", "guides/fencing-more.md", "function deposit", "await manager.query(%q)"),
-		sample("node-postgres", "guides/fencing.md", "pool.on", "await db.query(%q)"),
+		sample("TypeORM", "guides/fencing-sql.md", "await tx.query(%q)"),
+		sample("node-postgres", "guides/fencing.md", "await tx.query(%q)"),
+		adapted("Knex", "await tx.raw(%q)"),
+		adapted("Kysely", `await require("kysely").sql.raw(%q).execute(tx)`),
+		adapted("Drizzle", "await tx.execute(%q)"),
+		adapted("Sequelize", "await db.query(%q, { transaction: tx })"),
 	}
 }
 
 func pythonTransactions(which string) []transactionSample {
 	sample := func(name, key, page, begin, send string, changes ...string) transactionSample {
-		return transactionSample{name, key, strings.HasPrefix(send, "await"), func(t *testing.T) *exec.Cmd {
+		hangUp := cannotHangUp
+		if strings.HasPrefix(send, "await") {
+			hangUp = endsTheTask
+		}
+		return transactionSample{name: name, key: key, hangUp: hangUp, command: func(t *testing.T) *exec.Cmd {
 			printed := change(t, blocks(t, page, "python", begin)[0], changes...)
 			printed = regexp.MustCompile(`wait=\d+, max_hold=\d+`).ReplaceAllString(printed, "wait=600, max_hold=600")
 			work := regexp.MustCompile(`(?m)(^ {8}.*\n)+`).FindString(printed)
@@ -126,15 +149,15 @@ func pythonTransactions(which string) []transactionSample {
 			"(engine)", "(engine, class_=AsyncSession)", "def ", "async def ", "with ", "async with ", "session.get", "await session.get"),
 		sample("django", "counter/1", "guides/django.md", "# shop/views.py", "connection.cursor().execute(%q)",
 			"from .models import Counter", "", `locks = pawlock.Client("`+documented+`")`, ""),
-		sample("psycopg", "account/1", "guides/fencing-more.md", "def deposit", "db.execute(%q)"),
-		sample("async_psycopg", "account/1", "guides/fencing-more.md", "def deposit", "await db.execute(%q)",
+		sample("psycopg", "account/1", "guides/fencing-sql.md", "def deposit", "db.execute(%q)"),
+		sample("async_psycopg", "account/1", "guides/fencing-sql.md", "def deposit", "await db.execute(%q)",
 			"def ", "async def ", "with ", "async with ", "db.execute", "await db.execute"),
-		sample("asyncpg", "account/1", "guides/fencing-more.md", "async def deposit", "await db.execute(%q)"),
+		sample("asyncpg", "account/1", "guides/fencing-sql.md", "async def deposit", "await db.execute(%q)"),
 	}
 }
 
 func printedTimeouts(t *testing.T) string {
-	return change(t, blocks(t, "guides/fencing-more.md", "sql", "SELECT set_config")[0], "15s", sampleLimit.String())
+	return change(t, blocks(t, "guides/fencing-sql.md", "sql", "SELECT set_config")[0], "15s", sampleLimit.String())
 }
 
 func callerCode(t *testing.T, name string) string {
@@ -158,14 +181,21 @@ func TestThePrintedTimeoutsKeepStricterOnes(t *testing.T) {
 	}
 }
 
-// node-postgres reports the failure of an idle connection to the pool, and that of a busy one to the connection.
-func TestTheNodePostgresSampleSurvivesABrokenIdleConnection(t *testing.T) {
+func TestThePostgreSQLSampleOfNodesStartPage(t *testing.T) {
 	t.Parallel()
-	r := startSampleRun(t, nodeTransactions()[1], onPostgres)
-	first := r.ask("printed")
-	r.proxy.Cut()
-	r.caller.await("Error: ")
-	if second := r.ask("printed"); first != "success" || second != "success" {
-		t.Errorf("got %s and %s, want success before and after", first, second)
+	db, source := onPostgres(t)
+	_, err := db.Exec(sampleTables)
+	must(t, err)
+
+	const call = `import { createRequire } from "node:module";
+		import { fenceTable, MemoryClient } from "pawlock";
+		const pool = new (createRequire(%q)("pg").Pool)({ connectionString: %q });
+		await pool.query(fenceTable("postgres"));
+		await pay(new MemoryClient(), pool, 42).finally(() => pool.end());`
+	output(t, nodeModule(t, blocks(t, "start/node.md", "js", "function pay")[0]+fmt.Sprintf(call, npmPackage(t, "clients-orms", ""), source)))
+
+	var paid bool
+	if err := db.QueryRow("SELECT paid FROM invoice").Scan(&paid); !paid {
+		t.Errorf("got an unpaid invoice and %v, want a paid one", err)
 	}
 }

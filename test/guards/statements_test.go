@@ -21,9 +21,9 @@ func documented(t *testing.T, begin string) string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/guides/fencing.md")
 	must(t, err)
-	morePage, err := os.ReadFile("../../docs/guides/fencing-more.md")
+	sqlPage, err := os.ReadFile("../../docs/guides/fencing-sql.md")
 	must(t, err)
-	_, rest, found := strings.Cut(string(page)+string(morePage), "```sql\n"+begin)
+	_, rest, found := strings.Cut(string(page)+string(sqlPage), "```sql\n"+begin)
 	if !found {
 		t.Fatalf("the fencing guides have no SQL that begins with %q", begin)
 	}

@@ -28,7 +28,7 @@ func TestTheCodeInTheDocumentsIsTested(t *testing.T) {
 		t.Fatal(err)
 	}
 	var guides []string
-	for name := range strings.FieldsSeq("../start/go.md fencing.md fencing-more.md metrics.md overload.md recipes.md") {
+	for name := range strings.FieldsSeq("../start/go.md fencing.md fencing-sql.md fencing-other.md metrics.md overload.md recipes.md") {
 		guides = append(guides, filepath.Join(repo, "docs/guides", name))
 	}
 	for _, doc := range slices.Concat(adapters, guides) {

@@ -4,5 +4,5 @@ export { fenceTable } from "./fence.js";
 export { prometheusObserver, type PrometheusOptions } from "./prometheus.js";
 export type {
   ClientOptions, Dialect, Election, Holder, InspectableLock, Lease, Lock, LockOptions, Multi, MultiLease, MultiOptions, Notice, Observer,
-  RedisClient, RedisOptions, Transaction,
+  RedisClient, RedisOptions, Transaction, TransactionOf,
 } from "./types.js";

@@ -45,7 +45,7 @@ export function checkWork(work: unknown): void {
  * Waits for the native promises among items, and returns the rejected ones. It leaves other thenables alone, because a
  * query builder runs its query at each call of then.
  */
-async function settle(items: unknown[]): Promise<Set<unknown>> {
+export async function settle(items: unknown[]): Promise<Set<unknown>> {
   // On a subclass of Array, filter and map would call its constructor, with arguments that it does not expect.
   const promises: Promise<unknown>[] = [];
   Array.prototype.forEach.call(items, (item) => types.isPromise(item) && promises.push(item));
@@ -74,7 +74,7 @@ function unhandle(items: unknown[], rejected: Set<unknown>): unknown[] {
   return result;
 }
 
-function refuseLazyResult(value: unknown): void {
+export function refuseLazyResult(value: unknown): void {
   const lazy = typeof value === "object" && value !== null ? describeLazy(value) : undefined;
   if (!lazy) return;
 

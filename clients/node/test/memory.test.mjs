@@ -28,6 +28,19 @@ testClient("an error of the work has the same stack in each run", async (_, lock
   assert.equal(stacks.size, 1);
 });
 
+testClient("a wait behind a rival ends early", async (client, lock) => {
+  await client.occupy("k");
+  await assert.rejects(lock.acquire({ waitMs: 3_600_000 }), /held by somebody else/);
+  await assert.rejects(client.multi([lock]).acquire({ waitMs: 3_600_000 }), LockHeldError);
+});
+
+testClient("a wait continues once the rival has left", async (client, lock) => {
+  const rival = await client.occupy("k");
+  const first = lock.run(() => sleep(1500));
+  await sleep(50);
+  await Promise.all([first, lock.run(nothing, { waitMs: 3_600_000 }), rival.release()]);
+});
+
 testClient("a store of its own, locked, and the holder", async (client, lock) => {
   const [other, { token }] = [new MemoryClient(), await client.occupy("k")];
   await other.mutex("k").run(() => assert.rejects(lock.run(nothing, { waitMs: 50 }), (error) => {

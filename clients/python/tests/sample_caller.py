@@ -8,6 +8,7 @@ import asyncio
 import inspect
 import os
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
@@ -25,19 +26,19 @@ class Latest(pawlock.Observer):
 
 
 latest = Latest()
-locks = pawlock.Client(os.environ["REDIS_URL"], observer=latest)
-names = {"locks": locks, "suppress": suppress}  # the globals of the samples
+new_client = partial(pawlock.Client, os.environ["REDIS_URL"], observer=latest)
+names = {"locks": new_client(), "suppress": suppress}  # the globals of the samples
 thread = ThreadPoolExecutor(1)  # Django has a connection for each thread.
 
 
 async def set_up():
-    """Return the name of the sample's function, and its arguments."""
+    """Return the name of the sample's function, and its arguments after the client or the request."""
     if LIBRARY == "django":
         set_up_django()
-        return "increment", (None, 1)
+        return "increment", (1,)
     if LIBRARY == "engine":
-        return "update", (locks, open_engine(), 42)
-    return "deposit", (locks, open_engine() if LIBRARY.endswith("session") else await open_pool(), 1)
+        return "update", (open_engine(), 42)
+    return "deposit", (open_engine() if LIBRARY.endswith("session") else await open_pool(), 1)
 
 
 def open_engine():
@@ -94,6 +95,7 @@ def set_up_django():
 
 async def call_sample(code, name, arguments):
     exec(code, names)  # noqa: S102 - it is the manual's
+    arguments = names["locks"], *arguments  # Django's view ignores its first one.
     if inspect.iscoroutinefunction(names[name]):
         await names[name](*arguments)
     else:
@@ -122,6 +124,10 @@ async def main():
             task = asyncio.create_task(respond(call, call_sample(samples[order], name, arguments)))
         elif order == "renew":
             await respond(call, latest.lease.renew_async())
+        elif order == "close":
+            old, names["locks"] = names["locks"], new_client()
+            threading.Thread(target=old.close).start()
+            await respond(call, asyncio.to_thread(latest.lease.lost.wait))
         else:
             task.cancel()
             await respond(call, asyncio.sleep(0))

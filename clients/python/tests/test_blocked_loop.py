@@ -94,6 +94,7 @@ class BlockedLoop(unittest.IsolatedAsyncioTestCase):
                     self.assertFalse(self.lock.locked())
         self.assertEqual(_task_leases._leases, {})
 
+    @mock.patch("pawlock._memory.PATIENCE", HUNG)
     async def test_it_raises_when_a_task_ahead_of_it_gets_the_lock(self):
         for wait in [HUNG, None]:
             lock, rival = self.client.mutex("k", wait=wait), self.client.occupy("k")

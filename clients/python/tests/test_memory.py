@@ -5,6 +5,7 @@ import contextlib
 import os
 import socket
 import sqlite3
+import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
@@ -12,6 +13,7 @@ from unittest import mock
 from stage import HUNG, eventually
 
 from pawlock import DeadlockError, LockHeldError, LockLostError, MemoryClient, PawlError, current_lease
+from pawlock._turns import Abort
 
 
 class Memory(unittest.IsolatedAsyncioTestCase):
@@ -33,6 +35,20 @@ class Memory(unittest.IsolatedAsyncioTestCase):
     def test_each_client_has_its_own_store(self):
         with self.client.occupy("k"), MemoryClient() as other, other.mutex("k", wait=0):
             self.assert_waits()
+
+    async def test_a_wait_behind_a_rival_ends_early(self):
+        self.client.occupy("k")
+        lock = self.client.mutex("k", wait=3600)
+        waits = lock.acquire_async(), self.client.multi(lock).acquire_async(), asyncio.to_thread(lock.acquire)
+        errors = await asyncio.wait_for(asyncio.gather(*waits, return_exceptions=True), HUNG)
+        self.assertEqual([error.holder.label for error in errors], ["somebody else"] * 3)
+
+    def test_a_wait_continues_once_the_rival_has_left(self):
+        rival = self.client.occupy("k")
+        claim = self.lock._claim(HUNG, Abort(), None)
+        rival.release()
+        threading.Timer(1.5, self.lock.acquire().release).start()
+        claim.acquire()
 
     async def test_holders_lists_who_holds_a_semaphore_but_not_who_waits(self):
         pair = self.client.semaphore("k", 2, ttl=3600)
@@ -101,6 +117,7 @@ class Memory(unittest.IsolatedAsyncioTestCase):
                 started = loop.run_until_complete(main())
             loop.run_until_complete(started).release()
 
+    @mock.patch("pawlock._memory.PATIENCE", HUNG)
     def test_a_multi_begins_again_after_a_loss_in_its_wait(self):
         rival, last = self.client.occupy("z"), self.client.mutex("z")
         self.assertRaises(LockHeldError, self.client.multi(self.client.once("k", 3600), last, wait=0).acquire)

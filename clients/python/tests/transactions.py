@@ -254,6 +254,24 @@ class SQLAlchemy(Checks):
             with self.client.mutex("k", max_hold=max_hold).transaction(engine) as db:
                 self.assertEqual([db.exec_driver_sql(f"SHOW {name}").scalar() for name in names], want)
 
+    def test_the_ttl_only_tightens_the_keepalives(self):
+        options = "-c tcp_keepalives_idle=1000 -c tcp_keepalives_interval=20 -c tcp_keepalives_count=9"
+        engine = sqlalchemy.create_engine(URLS["postgres"], connect_args={"options": options})
+
+        def keepalives(db):
+            names = "idle", "interval", "count"
+            return [int(db.exec_driver_sql(f"SHOW tcp_keepalives_{name}").scalar()) for name in names]
+
+        for lock, want in [
+            (self.client.mutex("k", ttl=20), [15, 5, 3]),
+            (self.client.mutex("k", ttl=3600), [1000, 20, 3]),
+            (self.client.multi(self.client.mutex("a", ttl=60), self.client.mutex("b", ttl=90)), [45, 15, 3]),
+        ]:
+            with lock.transaction(engine) as db:
+                self.assertEqual(keepalives(db), want)
+        with engine.connect() as db:
+            self.assertEqual(keepalives(db), [1000, 20, 9])
+
     def test_only_a_test_may_have_an_outer_transaction(self):
         with ENGINES["postgres"].begin() as outer:
             self.assertEqual(self.outcome(sessionmaker(outer)), (RuntimeError, 0))

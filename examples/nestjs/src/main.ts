@@ -9,7 +9,6 @@ import { Redis } from "ioredis";
 import { Client, fenceTable, LockHeldError, PawlError, prometheusObserver } from "pawlock";
 import * as promClient from "prom-client";
 import { Column, DataSource, Entity, PrimaryColumn, PrimaryGeneratedColumn } from "typeorm";
-import type { EntityManager } from "typeorm";
 
 const REDIS_URL = process.env.REDIS_URL ?? "redis://localhost:6379";
 // Keep the wait well below the callers' deadline, or an overloaded key serves few of them in time.
@@ -17,13 +16,6 @@ const WAIT_MS = Number(process.env.WAIT_SECONDS ?? 20) * 1000;
 const TTL_MS = Number(process.env.TTL_SECONDS ?? 30) * 1000;
 const REPORT_SECONDS = Number(process.env.REPORT_SECONDS ?? 10);
 const REPORT_MAX_HOLD_MS = 60_000; // Otherwise one hung report would block all later ones.
-
-// Without these timeouts, a worker that freezes in its transaction blocks the next holder's fence.
-// Each is set to 0 first, because PostgreSQL does not shorten a transaction timer that is already running.
-const SET_TIMEOUTS = `SELECT set_config(name, '0', true) AS cleared, set_config(name, '${Math.round(TTL_MS / 2)}ms', true)
-  FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout', 'tcp_user_timeout', 'lock_timeout']) name,
-    current_setting(name, true) setting
-  WHERE (CASE WHEN setting ~ '[a-z]' THEN setting ELSE setting || 'ms' END)::interval NOT BETWEEN '1ms' AND '${Math.round(TTL_MS / 2)}ms'`;
 
 @Entity()
 class Counter {
@@ -45,34 +37,11 @@ class AppController {
   @HttpCode(200)
   increment(@Param("id", ParseIntPipe) id: number): Promise<{ value: number }> {
     if (id < 0 || id >= 2 ** 31) throw new BadRequestException("id must be from 0 to 2147483647");
-    return this.fenced(`counter/${id}`, async (manager) => {
+    return this.locks.mutex(`counter/${id}`).transaction(this.db, "postgres", async (manager) => {
       const counter = await manager.findOneBy(Counter, { id });
       const value = (counter?.value ?? 0) + 1;
       await manager.upsert(Counter, { id, value }, ["id"]);
       return { value };
-    });
-  }
-
-  // Lock, begin, fence, read, write, commit, release. work must use only the transaction's manager.
-  // Success means committed, and a PawlError means not committed.
-  private fenced<T>(key: string, work: (manager: EntityManager) => Promise<T>): Promise<T> {
-    let outcome: Promise<T>;
-    let committing = false;
-    return this.locks.mutex(key, { waitMs: WAIT_MS, ttlMs: TTL_MS, maxHoldMs: 2 * TTL_MS }).run((lease) => {
-      // READ COMMITTED suffices here, because one key covers all rows that a transaction reads and writes.
-      outcome = this.db.transaction("READ COMMITTED", async (manager) => {
-        await manager.query(SET_TIMEOUTS);
-        await lease.fence(manager, "postgres");
-        const value = await work(manager);
-        await manager.query("SELECT 1"); // fails after a caught SQL error, whereas COMMIT would silently roll back
-        lease.check();
-        committing = true;
-        return value;
-      });
-      return outcome;
-    }).catch((error: unknown) => {
-      if (committing) return outcome; // a fenced commit is valid even if the lock was lost
-      throw error;
     });
   }
 
@@ -118,13 +87,15 @@ const redis = isStoreUrl ? undefined : new Redis(REDIS_URL);
 if (redis && !redis.options.password) redis.options.password = process.env.PAWL_PASSWORD;
 
 function createClient(): Client {
-  const options = { observer: prometheusObserver(promClient) };
+  // maxHoldMs limits hung work, and PostgreSQL ends the transaction of a worker that is frozen for that long.
+  const options = { waitMs: WAIT_MS, ttlMs: TTL_MS, maxHoldMs: TTL_MS, observer: prometheusObserver(promClient) };
   return redis ? new Client(redis, options) : new Client(REDIS_URL, options);
 }
 
 @Module({
   imports: [
-    TypeOrmModule.forRoot({ type: "postgres", url: process.env.DATABASE_URL, entities: [Counter, Report] }),
+    // READ COMMITTED suffices here, because one key covers all rows that a transaction reads and writes.
+    TypeOrmModule.forRoot({ type: "postgres", url: process.env.DATABASE_URL, isolationLevel: "READ COMMITTED", entities: [Counter, Report] }),
     ScheduleModule.forRoot(),
   ],
   controllers: [AppController],
@@ -135,7 +106,7 @@ class AppModule implements OnModuleInit, OnApplicationShutdown {
 
   // Use migrations in a real service. The lock keeps workers from creating the tables concurrently.
   async onModuleInit(): Promise<void> {
-    await this.locks.mutex("schema").run(async () => {
+    await this.locks.mutex("schema", { waitMs: 300_000, maxHoldMs: 300_000 }).run(async () => {
       await this.db.synchronize();
       await this.db.query(fenceTable("postgres"));
     });

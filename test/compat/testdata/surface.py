@@ -30,6 +30,8 @@ def describe(name, function, cls=None):
         print(f"{name} takes {p.name}", "by name" if p.kind is p.KEYWORD_ONLY else f"in place {place}")
         # Without PAWL_URL, None stands for the URL that release 0.1.0 names here.
         default = "http://localhost:7295" if (p.name, p.default) == ("url", None) else p.default
+        # Without a default of the client, None stands for the TTL that release 0.22.0 names here.
+        default = 30 if (p.name, default) == ("ttl", None) else default
         if default is not p.empty:
             print(f"{name} has {p.name}={default!r}")
 
@@ -42,9 +44,9 @@ for name in pawlock.__all__:
     for base in value.__mro__:
         if base.__name__ in pawlock.__all__ or base.__module__ == "builtins":
             print(name, "is a", base.__name__)
-    for field, kind in inspect.get_annotations(value).items():
-        if not field.startswith("_"):
-            print(f"{name}.{field}: {inspect.formatannotation(kind)}")
+        for field, kind in inspect.get_annotations(base).items():
+            if not field.startswith("_"):
+                print(f"{name}.{field}: {inspect.formatannotation(kind)}")
     for member, function in inspect.getmembers(value, inspect.isfunction):
         is_constructor = member == "__init__" and name not in MADE_BY_THE_PACKAGE
         if is_constructor or member in PROTOCOLS or not member.startswith("_"):

@@ -15,6 +15,7 @@ from ._errors import (
 from ._fence import fence_table
 from ._lease import Lease
 from ._lock import Lock
+from ._lock_tables import lock_tables
 from ._memory import MemoryClient
 from ._multi import Multi, MultiLease
 from ._observer import Observer
@@ -40,4 +41,5 @@ __all__ = [
     "UnavailableError",
     "current_lease",
     "fence_table",
+    "lock_tables",
 ]

@@ -1,0 +1,27 @@
+// An open transaction keeps the fence's row locked, and so blocks the next holder. These settings make PostgreSQL end one
+// that can no longer commit. They last for one transaction, which also works behind PgBouncer. Those that are already
+// stricter, or that the server lacks, are skipped. Go's fence/fencesql/limits.go and Python's _limits.py set the same.
+
+const SHORTEST_SILENCE = 30_000; // A brief network fault must not end a transaction.
+const LONGEST_TIMEOUT = 2 ** 31 - 1; // PostgreSQL rejects longer ones.
+
+/** Returns a SQL expression that drops a machine which is cut off for ttlMs. One that is only slow answers keepalives. */
+export function setKeepalives(ttlMs: number): string {
+  // The first keepalive goes out after half of the silence, and three more intervals fill the rest.
+  const seconds = Math.max(ttlMs, SHORTEST_SILENCE) / 1000;
+  const [idle, interval] = [Math.floor(seconds / 2), Math.floor(seconds / 6)];
+  return `(SELECT count(set_config(name, wanted::text, true))
+FROM (VALUES ('tcp_keepalives_idle', ${idle}), ('tcp_keepalives_interval', ${interval}), ('tcp_keepalives_count', 3)) AS limits (name, wanted)
+WHERE current_setting(name, true)::int > wanted)`;
+}
+
+/** Returns a SQL expression that ends the transaction after maxHoldMs, when it can't commit anyway. */
+export function setTimeouts(maxHoldMs: number): string {
+  if (maxHoldMs >= LONGEST_TIMEOUT) return "0";
+
+  // The value of tcp_user_timeout has no unit, so "ms" is added. Each timeout is set to 0 first, because PostgreSQL does not
+  // shorten a running timer.
+  return `(SELECT count(set_config(name, '0', true) || set_config(name, '${maxHoldMs}ms', true))
+FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout', 'tcp_user_timeout', 'lock_timeout']) name, current_setting(name, true) setting
+WHERE (CASE WHEN setting ~ '[a-z]' THEN setting ELSE setting || 'ms' END)::interval NOT BETWEEN '1ms' AND '${maxHoldMs}ms')`;
+}

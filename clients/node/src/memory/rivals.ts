@@ -1,0 +1,31 @@
+import { LockHeldError } from "../errors.js";
+import type { RenewedLease } from "../lease.js";
+
+const PATIENCE = 1000; // A test that releases its rival soon still sees the waiter get the lock.
+
+/** The leases of a MemoryClient's `occupy`. A test of a held lock must not take the whole wait of the code under test. */
+export class Rivals {
+  readonly #leases = new Map<string, RenewedLease>();
+
+  add(lease: RenewedLease): RenewedLease {
+    this.#leases.set(lease.key, lease);
+    return lease;
+  }
+
+  /** Calls acquire, but lets a wait that has a limit time out early if a rival still holds key. */
+  async shortenWait(key: string, waitMs: number, acquire: (waitMs: number) => Promise<RenewedLease>): Promise<RenewedLease> {
+    if (waitMs <= PATIENCE || waitMs === Infinity || !this.#holds(key)) return await acquire(waitMs);
+
+    try {
+      return await acquire(PATIENCE);
+    } catch (error) {
+      if (!(error instanceof LockHeldError) || this.#holds(key)) throw error;
+      return await acquire(waitMs - PATIENCE); // The rival has left, and another caller has the lock.
+    }
+  }
+
+  #holds(key: string): boolean {
+    const lease = this.#leases.get(key);
+    return lease !== undefined && !lease.endError();
+  }
+}
