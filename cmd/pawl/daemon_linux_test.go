@@ -16,6 +16,7 @@ import (
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/file"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/proctest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -259,9 +260,9 @@ func TestActivatedSocketsReachTheCommand(t *testing.T) {
 		}
 		return err
 	})
-	polltest.Until(t, "a command that owns the socket", func() bool { return len(words(t, filepath.Join(dir, "pid"))) == 1 })
+	polltest.Until(t, "a command that owns the socket", func() bool { return len(proctest.Words(t, filepath.Join(dir, "pid"))) == 1 })
 	_ = run.cmd.Process.Kill()
-	polltest.Until(t, "the end of the command with pawl", func() bool { return !alive(words(t, filepath.Join(dir, "pid"))[0]) })
+	polltest.Until(t, "the end of the command with pawl", func() bool { return !proctest.Alive(proctest.Words(t, filepath.Join(dir, "pid"))[0]) })
 }
 
 func TestPasswordCommandHasNoLimitAtATerminal(t *testing.T) {
@@ -291,7 +292,7 @@ func TestPasswordCommandHasNoTerminalDuringAJob(t *testing.T) {
 	store.set(t, "locker", "none")
 	c.enter("\n")
 	c.see("exit 0.")
-	if got := strings.Join(words(t, file), " "); got != "terminal none" {
+	if got := strings.Join(proctest.Words(t, file), " "); got != "terminal none" {
 		t.Errorf("the command has printed %q, want a terminal only at the start", got)
 	}
 }

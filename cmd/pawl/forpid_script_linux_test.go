@@ -13,12 +13,13 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/proctest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
 func (s *lockedScript) awaitRenewerExit() {
 	s.t.Helper()
-	polltest.Until(s.t, "the renewer exits", func() bool { return !alive(strconv.Itoa(s.renewer)) })
+	polltest.Until(s.t, "the renewer exits", func() bool { return !proctest.Alive(strconv.Itoa(s.renewer)) })
 }
 
 func TestAForcedReleaseStopsTheScriptAndItsStep(t *testing.T) {
@@ -30,7 +31,7 @@ func TestAForcedReleaseStopsTheScriptAndItsStep(t *testing.T) {
 			step := awaitPID(t, s.dir, "step")
 			forceHolder(t, s.url)
 			s.awaitRenewerExit()
-			if alive(step) {
+			if proctest.Alive(step) {
 				t.Fatal("got a live step")
 			}
 			if ws := s.wait(); !ws.Signaled() || !strings.Contains(s.stderr.String(), `LOCK LOST "k"`) {
@@ -93,7 +94,7 @@ func TestTheStepsOfPID1AreKilledForAsLongAsItRuns(t *testing.T) {
 	// Each step would run for ever, so the count rises only while they are killed.
 	const steps = `while :; do echo yes >working; echo step >>steps; sleep 600; done`
 	s := startLockedScript(t, "exec unshare --fork --pid --mount-proc --kill-child setsid bash script", "", "12s", steps)
-	count := func() int { return len(words(t, filepath.Join(s.dir, "steps"))) }
+	count := func() int { return len(proctest.Words(t, filepath.Join(s.dir, "steps"))) }
 	forceHolder(t, s.url)
 	polltest.Until(t, "the end of the first step", func() bool { return count() > 1 })
 	time.Sleep(9 * time.Second) // pawl gives up on other scripts after 8 s
@@ -147,7 +148,7 @@ func TestTheRenewerStopsNoOtherScript(t *testing.T) {
 			s := startLockedScript(t, c.launch, c.firstLine, "12s", "bash build")
 			c.end(s)
 			s.awaitRenewerExit()
-			if !alive(strconv.Itoa(s.pid)) {
+			if !proctest.Alive(strconv.Itoa(s.pid)) {
 				t.Error("got a stopped script")
 			}
 		})

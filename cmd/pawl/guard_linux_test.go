@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/proctest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -17,8 +18,8 @@ const endlessStep = `sh -c 'echo $$ >"$0"; exec sleep 600'`
 
 func awaitPID(t *testing.T, dir, name string) string {
 	t.Helper()
-	polltest.Until(t, name, func() bool { return len(words(t, filepath.Join(dir, name))) == 1 })
-	return words(t, filepath.Join(dir, name))[0]
+	polltest.Until(t, name, func() bool { return len(proctest.Words(t, filepath.Join(dir, name))) == 1 })
+	return proctest.Words(t, filepath.Join(dir, name))[0]
 }
 
 // awaitStarted waits for the event "started" in the file "status". Until then pawl may not have told its
@@ -26,7 +27,7 @@ func awaitPID(t *testing.T, dir, name string) string {
 func awaitStarted(t *testing.T, dir string) {
 	t.Helper()
 	polltest.Until(t, "the event started", func() bool {
-		return strings.Contains(strings.Join(words(t, filepath.Join(dir, "status")), ""), `"started"`)
+		return strings.Contains(strings.Join(proctest.Words(t, filepath.Join(dir, "status")), ""), `"started"`)
 	})
 }
 
@@ -60,9 +61,9 @@ func TestSIGKILLToPawlKillsTheWholeJob(t *testing.T) {
 				target = -target
 			}
 			_ = syscall.Kill(target, syscall.SIGKILL)
-			polltest.Until(t, "the end of the step", func() bool { return !alive(step) })
-			if !alive(daemon) || !alive(neighbour) {
-				t.Errorf("got a live daemon: %t, and a live neighbour: %t, want both", alive(daemon), alive(neighbour))
+			polltest.Until(t, "the end of the step", func() bool { return !proctest.Alive(step) })
+			if !proctest.Alive(daemon) || !proctest.Alive(neighbour) {
+				t.Errorf("got a live daemon: %t, and a live neighbour: %t, want both", proctest.Alive(daemon), proctest.Alive(neighbour))
 			}
 		})
 	}
@@ -80,8 +81,8 @@ func TestAKilledStepsGuardSparesTheOtherSteps(t *testing.T) {
 		t.Errorf("got wait status %#x of the next step, want 0", ws)
 	}
 	server, killed := awaitPID(t, dir, "server"), awaitPID(t, dir, "killed")
-	polltest.Until(t, "the end of the killed step", func() bool { return !alive(killed) })
-	if !alive(server) {
+	polltest.Until(t, "the end of the killed step", func() bool { return !proctest.Alive(killed) })
+	if !proctest.Alive(server) {
 		t.Error("got no server of the earlier step")
 	}
 	_ = exec.Command("sh", "-c", `kill "$0"`, server).Run()
@@ -99,7 +100,7 @@ func TestTheGuardNeedsNoShell(t *testing.T) {
 	step := awaitPID(t, dir, "step")
 	awaitStarted(t, dir)
 	_ = run.cmd.Process.Kill()
-	polltest.Until(t, "the end of the step", func() bool { return !alive(step) })
+	polltest.Until(t, "the end of the step", func() bool { return !proctest.Alive(step) })
 }
 
 // A container's main program may never reap an orphan.

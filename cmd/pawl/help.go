@@ -3,9 +3,12 @@ package main
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 )
 
 // help writes the help for cmd. The examples come first, because most readers want one, and then the
@@ -58,4 +61,38 @@ the command line. pawl rereads the file for each new connection, so you can rota
 the sentinels have their own password, set PAWL_SENTINEL_PASSWORD.`},
 		{Use: "exit-codes", Long: exitTable()},
 	}
+}
+
+// storeURLs returns a help row for each URL scheme: its syntax, and where it stores the locks.
+func storeURLs() [][2]string {
+	rows := [][2]string{{open.Local, "the default directory, for this user on this host"}}
+	for _, s := range open.Stores() {
+		for _, scheme := range s.Schemes {
+			rows = append(rows, [2]string{scheme.Form, scheme.Help})
+		}
+	}
+	return rows
+}
+
+// urlParameters returns a help row for each URL parameter.
+func urlParameters() (rows [][2]string) {
+	for _, s := range open.Stores() {
+		for _, p := range s.Parameters {
+			if row := [2]string{p.Form, p.Help}; p.Help != "" && !slices.Contains(rows, row) {
+				rows = append(rows, row)
+			}
+		}
+	}
+	return rows
+}
+
+const urlNotes = `List all hosts first, then the path: etcd://a,b/app/. Write a comma in a path or a prefix as %2C.
+You can paste another client's URL: valkey://, postgresql+psycopg://, jdbc:mysql://, user:password@tcp(host)/db,
+host=h dbname=db.
+`
+
+func storesHelp() string {
+	return "Stores (--url or PAWL_URL); user:password@ can precede the first host:\n" + columns(storeURLs()) +
+		"\nURL parameters (?name=value&name=value):\n" + columns(urlParameters()) + "\n" + urlNotes +
+		"A URL or password is limited to 64 KiB, and a certificate, key or credentials file to 4 MiB.\n"
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/proctest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -42,7 +43,7 @@ func stopsAll(t *testing.T, key string, args ...string) {
 		t.Errorf("got exit status %d, want %d", ws.ExitStatus(), exitLost)
 	}
 	for _, pid := range pids {
-		if alive(pid) {
+		if proctest.Alive(pid) {
 			t.Errorf("process %s is alive after the wrapper has ended", pid)
 		}
 	}
@@ -85,11 +86,11 @@ func TestKilledWrapperTakesItsCommandAlong(t *testing.T) {
 	t.Parallel()
 	name := filepath.Join(t.TempDir(), "pid")
 	run := startPawl(t, fileURL(t), "run", "k", "--", "sh", "-c", `echo $$ >"$1"; while :; do sleep 1; done`, "sh", name)
-	polltest.Until(t, "the command", func() bool { return len(words(t, name)) == 1 })
+	polltest.Until(t, "the command", func() bool { return len(proctest.Words(t, name)) == 1 })
 	if err := run.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	polltest.Until(t, "the end of the command", func() bool { return !alive(words(t, name)[0]) })
+	polltest.Until(t, "the end of the command", func() bool { return !proctest.Alive(proctest.Words(t, name)[0]) })
 }
 
 // The command gets the signal, has time to clean up, and exits before the lock is released.
@@ -115,7 +116,7 @@ func TestStopSignalsReachTheCommandFirst(t *testing.T) {
 		if test.died && !(ws.Signaled() && ws.Signal() == test.signal) || !test.died && ws.ExitStatus() != 128+int(test.signal) {
 			t.Errorf("%s: got wait status %#x, want the command's end passed on", test.name, ws)
 		}
-		if got := words(t, filepath.Join(dir, "out")); !slices.Equal(got, []string{"held"}) {
+		if got := proctest.Words(t, filepath.Join(dir, "out")); !slices.Equal(got, []string{"held"}) {
 			t.Errorf("%s: got %q from the command, want the lock still held while it cleaned up", test.name, got)
 		}
 		if isHeld(t, url, "k") {
@@ -130,13 +131,13 @@ func TestStopSignalEndsTheWholeTree(t *testing.T) {
 	url, name := fileURL(t), filepath.Join(t.TempDir(), "pids")
 	run := startPawl(t, url, "run", "-k", "0.5", "k", "--", "sh", "-c",
 		`setsid sh -c 'trap "" TERM; echo $$ >>"$1"; while :; do sleep 1; done' sh "$1" & echo $$ >>"$1"; while :; do sleep 1; done`, "sh", name)
-	polltest.Until(t, "2 processes", func() bool { return len(words(t, name)) == 2 })
+	polltest.Until(t, "2 processes", func() bool { return len(proctest.Words(t, name)) == 2 })
 	_ = run.cmd.Process.Signal(syscall.SIGTERM)
 	if ws := run.wait(); ws.Signal() != syscall.SIGTERM {
 		t.Errorf("got wait status %#x, want death by TERM", ws)
 	}
-	for _, pid := range words(t, name) {
-		if alive(pid) {
+	for _, pid := range proctest.Words(t, name) {
+		if proctest.Alive(pid) {
 			t.Errorf("process %s is alive", pid)
 		}
 	}
@@ -151,7 +152,7 @@ func TestCommandThatIgnoresTermIsKilled(t *testing.T) {
 	const killAfter = 500 * time.Millisecond
 	url, name := fileURL(t), filepath.Join(t.TempDir(), "pid")
 	run := startPawl(t, url, "run", "--kill-after", killAfter.String(), "k", "--", "sh", "-c", `trap "" TERM; echo $$ >"$1"; while :; do sleep 0.1; done`, "sh", name)
-	polltest.Until(t, "the command", func() bool { return len(words(t, name)) == 1 })
+	polltest.Until(t, "the command", func() bool { return len(proctest.Words(t, name)) == 1 })
 	asked := time.Now()
 	_ = run.cmd.Process.Signal(syscall.SIGTERM)
 	if ws := run.wait(); ws.Signal() != syscall.SIGKILL {
@@ -160,7 +161,7 @@ func TestCommandThatIgnoresTermIsKilled(t *testing.T) {
 	if took := time.Since(asked); took < killAfter {
 		t.Errorf("it was killed %v after TERM, want %v for it to end", took, killAfter)
 	}
-	if alive(words(t, name)[0]) {
+	if proctest.Alive(proctest.Words(t, name)[0]) {
 		t.Error("the command is alive")
 	}
 	if isHeld(t, url, "k") {
@@ -469,7 +470,7 @@ func TestOneAtATime(t *testing.T) {
 				t.Errorf("%s: got exit status %d, want 0", url, ws.ExitStatus())
 			}
 		}
-		fences := words(t, filepath.Join(dir, "fences"))
+		fences := proctest.Words(t, filepath.Join(dir, "fences"))
 		if len(fences) != 8 || !slices.IsSorted(fences) || len(slices.Compact(slices.Clone(fences))) != 8 {
 			t.Errorf("%s: got fences %q, want 8 that rise", url, fences)
 		}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/password"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -28,10 +29,10 @@ func TestMain(m *testing.M) {
 	os.Setenv("GORACE", quickEnd)
 	testscript.Main(tests{m}, map[string]func(){
 		"pawl": func() { // long timeouts, so that completion and the like work on a busy machine
-			(&program{out: os.Stdout, err: os.Stderr, completionTime: hung, passwordTime: hung, outputTime: hung}).main()
+			(&program{out: os.Stdout, err: os.Stderr, completionTime: hung, password: password.Source{Timeout: hung}, outputTime: hung}).main()
 		},
 		"impatient-pawl": func() {
-			os.Exit((&program{out: os.Stdout, err: os.Stderr, passwordTime: time.Millisecond}).execute(os.Args[1:]))
+			os.Exit((&program{out: os.Stdout, err: os.Stderr, password: password.Source{Timeout: time.Millisecond}}).execute(os.Args[1:]))
 		},
 		"tapped-pawl": tappedPawl,
 		"idle-client": idleClient,

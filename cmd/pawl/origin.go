@@ -25,8 +25,8 @@ func (p *program) withOrigins(f *failure) string {
 			text += fmt.Sprintf(" --%s comes from %s.", s, origin)
 		}
 	}
-	if f.code == exitDenied && p.passwordOrigin != "" {
-		text += " The password comes from " + p.passwordOrigin + "."
+	if f.code == exitDenied && p.password.Origin() != "" {
+		text += " The password comes from " + p.password.Origin() + "."
 	}
 	return text + exit
 }
@@ -43,11 +43,11 @@ func (p *program) concerns(f *failure, s config.Setting) bool {
 		}
 		return strings.Contains(f.text, cmp.Or(storeName(p.values[s].text), "--url"))
 	case "password-file":
-		if f.code == exitDenied && p.passwordFile != "" {
+		if f.code == exitDenied && p.password.File != "" {
 			return true
 		}
 	case "password-command":
-		if f.code == exitDenied && p.commandPassword != nil {
+		if f.code == exitDenied && p.password.Printed() != nil {
 			return true
 		}
 	case "color", "log-format":

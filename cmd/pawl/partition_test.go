@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/proctest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -47,7 +48,7 @@ func TestPartitionedHoldersCommandIsDeadBeforeAnothersBegins(t *testing.T) {
 		return regexp.MustCompile(`it (was stopped|may have run)`).MatchString(holder.stderr.String())
 	})
 	keep(1)
-	if slices.ContainsFunc(pids, alive) {
+	if slices.ContainsFunc(pids, proctest.Alive) {
 		t.Errorf("one of the processes %s is alive at the end of the lease", pids)
 	}
 	if ws := waiter.wait(); ws.ExitStatus() != 0 {
@@ -72,7 +73,7 @@ func TestPartitionedHoldersCommandIsDeadBeforeAnothersBegins(t *testing.T) {
 		t.Errorf("got %q in the log, want %q", runs, want)
 	}
 	for _, pid := range writers(t, log, "first") {
-		if alive(pid) {
+		if proctest.Alive(pid) {
 			t.Errorf("process %s is alive", pid)
 		}
 	}
@@ -86,7 +87,7 @@ func writers(t *testing.T, log, name string) []string {
 		if pid, ok := strings.CutPrefix(strings.TrimSpace(line), name+" "); ok && !slices.Contains(pids, pid) {
 			pids = append(pids, pid)
 			t.Cleanup(func() {
-				if n, err := strconv.Atoi(pid); err == nil && alive(pid) {
+				if n, err := strconv.Atoi(pid); err == nil && proctest.Alive(pid) {
 					_ = syscall.Kill(n, syscall.SIGKILL)
 				}
 			})

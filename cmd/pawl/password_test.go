@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/proctest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/sqlstore"
 )
@@ -146,7 +147,7 @@ func changePassword(t *testing.T, store rented, source string) {
 	}
 	set("old")
 	holder := start(`echo yes >began; until [ -e changed ]; do sleep 0.2; done`)
-	polltest.Until(t, "the job", func() bool { return len(words(t, filepath.Join(dir, "began"))) > 0 })
+	polltest.Until(t, "the job", func() bool { return len(proctest.Words(t, filepath.Join(dir, "began"))) > 0 })
 	standby := start("true")
 	polltest.Until(t, "the standby", func() bool { return standby.stderr.String() != "" })
 	awaitWaiter(t, store.admin, user)
@@ -157,26 +158,6 @@ func changePassword(t *testing.T, store rented, source string) {
 	}
 	if ws := standby.wait(); ws.ExitStatus() != 0 {
 		t.Errorf("the standby: got wait status %#x, want 0", ws)
-	}
-}
-
-func TestAPasswordCommandMayLeaveAChildBehind(t *testing.T) {
-	t.Parallel()
-	got, err := printedPassword(exec.Command("sh", "-c", `while [ -e "$0" ]; do sleep 0.2; done & echo secret`, t.TempDir()))
-	if got != "secret" || err != nil {
-		t.Errorf("got %q, %v; want the password", got, err)
-	}
-}
-
-func TestAPasswordCommandThatNeverStopsPrintingIsKilled(t *testing.T) {
-	t.Parallel()
-	for _, script := range []string{"exec cat /dev/zero", "trap '' PIPE; yes secret; exec sleep 600"} {
-		if _, err := printedPassword(exec.Command("sh", "-c", script)); err != errTooMuchOutput {
-			t.Errorf("%s: got %v, want the limit", script, err)
-		}
-	}
-	if got, err := printedPassword(exec.Command("sh", "-c", "echo secret; head -c 1000000 /dev/zero")); got != "secret" || err != nil {
-		t.Errorf("long notes after the password: got %q and %v, want the password", got, err)
 	}
 }
 

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"errors"
 	"io"
 	"os"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/proctest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -99,28 +99,6 @@ func awaitWaiter(t *testing.T, url, key string) {
 	polltest.Until(t, "the waiter", func() bool { return strings.Contains(shownBy(url, key), "waiting: 1") })
 }
 
-// words returns the words in a file, or none if the file does not exist yet.
-func words(t *testing.T, name string) []string {
-	t.Helper()
-	b, err := os.ReadFile(name)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		t.Fatal(err)
-	}
-	return strings.Fields(string(b))
-}
-
-func alive(pid string) bool {
-	stat, err := os.ReadFile("/proc/" + pid + "/stat")
-	if err != nil {
-		return false
-	}
-	// A process closes its pipes before it becomes a zombie, but after the kernel has set this flag.
-	const exiting = 4
-	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
-	flags, _ := strconv.Atoi(fields[6])
-	return flags&exiting == 0
-}
-
 // startTree runs the test command tree under the lock "k", and returns the PIDs of its processes.
 func startTree(t *testing.T, url string, args ...string) (*pawlRun, []string) {
 	t.Helper()
@@ -133,11 +111,11 @@ func startTree(t *testing.T, url string, args ...string) (*pawlRun, []string) {
 // them.
 func awaitTree(t *testing.T, name string) []string {
 	t.Helper()
-	polltest.Until(t, "5 processes", func() bool { return len(words(t, name)) == 5 })
-	pids := words(t, name)
+	polltest.Until(t, "5 processes", func() bool { return len(proctest.Words(t, name)) == 5 })
+	pids := proctest.Words(t, name)
 	t.Cleanup(func() {
 		for _, pid := range pids {
-			if n, err := strconv.Atoi(pid); err == nil && alive(pid) {
+			if n, err := strconv.Atoi(pid); err == nil && proctest.Alive(pid) {
 				_ = syscall.Kill(n, syscall.SIGKILL)
 			}
 		}

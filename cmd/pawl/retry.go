@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
+	"github.com/pawlock/pawl/internal/workers"
 )
 
 // retryUntilAnswered retries f until the store responds, or storeerror.FirstResponseTimeout has
@@ -18,33 +19,13 @@ func retryUntilAnsweredIf[T any](f func(context.Context) (T, error), safe func(e
 	ctx, cancel := context.WithTimeout(context.Background(), storeerror.FirstResponseTimeout)
 	defer cancel()
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
-		g, err := callUntilDone(ctx, f)
-		if err == nil || classify(err) != exitUnreachable || !safe(err) || ctx.Err() != nil {
-			return g, err
+		r, _ := workers.Ask(ctx, new(workers.Workers), storeerror.FirstResponseTimeout, f) // f may ignore ctx
+		err := r.Err
+		if err == nil || classify(err) != exitUnreachable || !safe(err) {
+			return r.Value, err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return g, err
+		if workers.Sleep(ctx, pause) != nil {
+			return r.Value, err
 		}
-	}
-}
-
-// callUntilDone calls f, and returns as soon as ctx is done, even if f ignores ctx.
-func callUntilDone[T any](ctx context.Context, f func(context.Context) (T, error)) (T, error) {
-	type answer struct {
-		value T
-		err   error
-	}
-	answers := make(chan answer, 1)
-	go func() {
-		v, err := f(ctx)
-		answers <- answer{v, err}
-	}()
-	select {
-	case a := <-answers:
-		return a.value, a.err
-	case <-ctx.Done():
-		return answer{}.value, ctx.Err()
 	}
 }

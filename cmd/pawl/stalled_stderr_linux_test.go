@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/proctest"
 )
 
 // startStalled starts pawl with a full pipe as its standard error. drain reads the pipe until pawl
@@ -67,7 +68,7 @@ func TestAStalledStderrDoesNotKeepTheLock(t *testing.T) {
 			t.Parallel()
 			url, status := fileURL(t), filepath.Join(t.TempDir(), "status")
 			drain := startStalled(t, url, slices.Concat([]string{"run", "--ttl", "1h", "--status-file", status}, test.args)...)
-			polltest.Until(t, "the release", func() bool { return strings.Contains(strings.Join(words(t, status), ""), `"released"`) })
+			polltest.Until(t, "the release", func() bool { return strings.Contains(strings.Join(proctest.Words(t, status), ""), `"released"`) })
 			if isHeld(t, url, "k") {
 				t.Error("got a held lock after its release")
 			}
@@ -85,13 +86,13 @@ func TestAStalledStderrDoesNotKeepPawlFromAStopSignal(t *testing.T) {
 	dir := t.TempDir()
 	status := filepath.Join(dir, "status")
 	drain := startStalled(t, fileURL(t), "run", "-v", "--ttl", "1h", "--status-file", status, "k", "-c", "echo $PPID >"+dir+"/pawl; exit 3")
-	polltest.Until(t, "the release", func() bool { return strings.Contains(strings.Join(words(t, status), ""), `"released"`) })
+	polltest.Until(t, "the release", func() bool { return strings.Contains(strings.Join(proctest.Words(t, status), ""), `"released"`) })
 
 	pawl := awaitPID(t, dir, "pawl")
 	if err := exec.Command("sh", "-c", `kill "$0"`, pawl).Run(); err != nil {
 		t.Fatal(err)
 	}
-	polltest.Until(t, "the end of pawl", func() bool { return !alive(pawl) })
+	polltest.Until(t, "the end of pawl", func() bool { return !proctest.Alive(pawl) })
 	if _, code := drain(); code != 3 {
 		t.Errorf("got exit code %d, want the command's", code)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/proctest"
 )
 
 // pawl run forwards some signals, and keeps others to itself. The command gets no signal that nobody
@@ -22,7 +23,7 @@ func TestSignalsThatArePassedOn(t *testing.T) {
 		touch "$1.ready"; while :; do sleep 0.1; done`, "sh", log)
 	polltest.Until(t, "the traps", func() bool { _, err := os.Stat(log + ".ready"); return err == nil })
 	time.Sleep(500 * time.Millisecond) // long enough for any spurious signal to arrive
-	if got := words(t, log); len(got) > 0 {
+	if got := proctest.Words(t, log); len(got) > 0 {
 		t.Errorf("got %q, want no signal", got)
 	}
 	want := []string{}
@@ -47,13 +48,13 @@ func TestSignalsThatArePassedOn(t *testing.T) {
 		_ = run.cmd.Process.Signal(s.number)
 		if s.name != "" {
 			want = append(want, s.name)
-			polltest.Until(t, s.name, func() bool { return len(words(t, log)) >= len(want) })
+			polltest.Until(t, s.name, func() bool { return len(proctest.Words(t, log)) >= len(want) })
 		}
 	}
 	if ws := run.wait(); ws.ExitStatus() != 9 {
 		t.Errorf("got wait status %#x, want the command's exit status 9", ws)
 	}
-	if got := words(t, log); !slices.Equal(got, want) {
+	if got := proctest.Words(t, log); !slices.Equal(got, want) {
 		t.Errorf("got signals %q, want %q", got, want)
 	}
 }

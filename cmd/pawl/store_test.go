@@ -3,13 +3,11 @@ package main
 import (
 	"context"
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
-	"testing/iotest"
 
 	"github.com/go-sql-driver/mysql"
 	redisclient "github.com/redis/go-redis/v9"
@@ -20,6 +18,7 @@ import (
 	"github.com/pawlock/pawl/etcd"
 	"github.com/pawlock/pawl/file"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/proctest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/kubernetes/kubeconfig"
 	"github.com/pawlock/pawl/nats"
@@ -111,8 +110,8 @@ func excludeEachOther(t *testing.T, backend driver.Backend, url string) {
 
 	name := filepath.Join(t.TempDir(), "fence")
 	run := startPawl(t, url, "run", "job", "-c", `echo $PAWL_FENCE >"$1"; while test -e "$1"; do sleep 0.05; done`, name)
-	polltest.Until(t, "the command", func() bool { return len(words(t, name)) == 1 })
-	fence, _ := strconv.ParseUint(words(t, name)[0], 10, 64)
+	polltest.Until(t, "the command", func() bool { return len(proctest.Words(t, name)) == 1 })
+	fence, _ := strconv.ParseUint(proctest.Words(t, name)[0], 10, 64)
 	if _, err := client.Mutex("job").TryAcquire(ctx); !errors.Is(err, pawl.ErrHeld) {
 		t.Fatalf("while the program holds the lock: got %v, want ErrHeld", err)
 	}
@@ -154,26 +153,6 @@ func TestRequireQuorumCountsTheReplicasOfTheBucket(t *testing.T) {
 		takeFirstLock(t, url+strconv.Itoa(servers), nats.Opener()) // creates the bucket
 		if code, out := ask(t, url+"3", "run", "--require", "quorum", "job", "--", "true"); code != want {
 			t.Errorf("%d replicas: got %d, want %d: %s", servers, code, want, out)
-		}
-	}
-}
-
-func TestAPasswordEndsWithItsLine(t *testing.T) {
-	for _, text := range []string{"p ", "p \r\nmore", "\ufeffp \n", "\xff\xfep\x00 \x00\r\x00\n\x00"} {
-		if got, err := firstLine(strings.NewReader(text)); got != "p " || err != nil {
-			t.Errorf("%q: got %q, %v, want p and a blank", text, got, err)
-		}
-	}
-	if _, err := firstLine(strings.NewReader(strings.Repeat("p", maxPassword+1))); err == nil {
-		t.Error("a line above the limit: got no error, want one")
-	}
-}
-
-func TestAPasswordNeedsNoEndOfItsPipe(t *testing.T) {
-	for text, want := range map[string]string{"p\n": "p", "\n": "", "\xff\xfe\x0a\x01\n\x00": "\u010a", "\xfe\xff\x00p\x00\n": "p"} {
-		pipe := io.MultiReader(iotest.OneByteReader(strings.NewReader(text)), iotest.ErrReader(errors.New("a read that would block")))
-		if got, err := firstLine(pipe); got != want || err != nil {
-			t.Errorf("%q: got %q and %v, want %q", text, got, err, want)
 		}
 	}
 }

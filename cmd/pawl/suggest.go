@@ -1,13 +1,11 @@
 package main
 
 import (
-	"os"
 	"strings"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/internal/percent"
-	"github.com/pawlock/pawl/storeurl"
 )
 
 // suggest returns a pawl command line for the lock key that uses the same store as the current
@@ -28,7 +26,7 @@ func (p *program) storeFlags() (flags []string) {
 	}
 	passwordFile := ""
 	if p.values == nil || p.wasTyped("password-file") {
-		passwordFile = p.passwordFile
+		passwordFile = p.password.File
 	}
 	for _, flag := range [][2]string{{"--config", p.configFile}, {"--profile", p.profile}, {"--password-file", passwordFile}} {
 		if flag[1] != "" {
@@ -45,7 +43,7 @@ func (p *program) withoutPassword(raw string) string {
 		return "URL"
 	}
 	for _, s := range u.Servers() {
-		if p.mustHideUser(*s) {
+		if p.password.MustHideUser(*s) {
 			if p.values == nil {
 				return "URL" // the configuration may still supply a password
 			}
@@ -57,10 +55,4 @@ func (p *program) withoutPassword(raw string) string {
 		}
 	}
 	return u.String()
-}
-
-// mustHideUser reports whether the user name of server may be a password that lacks its colon.
-func (p *program) mustHideUser(server storeurl.URL) bool {
-	server.AddPasswords(os.LookupEnv)
-	return userMayBePassword(&server) && p.passwordFile == "" && p.passwordCommand == "" && credential() == ""
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/proctest"
 )
 
 // state returns a process's state letter from /proc, such as T for stopped.
@@ -33,9 +34,9 @@ func TestSuspendedJobGoesOnWithItsLock(t *testing.T) {
 		c.see("prompt>")
 		c.enter("pawl run --pgroup " + group + " k -- " + ticker + dir + "\n")
 		polltest.Until(t, "the command", func() bool {
-			return len(words(t, filepath.Join(dir, "apart"))) > 0 && len(words(t, filepath.Join(dir, "ticks"))) > 0
+			return len(proctest.Words(t, filepath.Join(dir, "apart"))) > 0 && len(proctest.Words(t, filepath.Join(dir, "ticks"))) > 0
 		})
-		pid, pid2 := words(t, filepath.Join(dir, "pid"))[0], words(t, filepath.Join(dir, "pid2"))[0]
+		pid, pid2 := proctest.Words(t, filepath.Join(dir, "pid"))[0], proctest.Words(t, filepath.Join(dir, "pid2"))[0]
 		c.enter("\x1a")
 		c.see("pawl: suspended; the lock is yours until ")
 		c.see("Stopped")
@@ -45,14 +46,14 @@ func TestSuspendedJobGoesOnWithItsLock(t *testing.T) {
 			// in state T yet.
 			polltest.Until(t, "the stop of process "+p, func() bool { return state(p) == "T" || state(p) == "D" })
 		}
-		ticks, apart := len(words(t, filepath.Join(dir, "ticks"))), len(words(t, filepath.Join(dir, "apart")))
+		ticks, apart := len(proctest.Words(t, filepath.Join(dir, "ticks"))), len(proctest.Words(t, filepath.Join(dir, "apart")))
 		c.enter("fg\n")
 		polltest.Until(t, "another tick", func() bool {
-			return len(words(t, filepath.Join(dir, "ticks"))) > ticks && len(words(t, filepath.Join(dir, "apart"))) > apart
+			return len(proctest.Words(t, filepath.Join(dir, "ticks"))) > ticks && len(proctest.Words(t, filepath.Join(dir, "apart"))) > apart
 		})
 		c.enter("\x03")
 		c.see("^C")
-		polltest.Until(t, "the end of the command", func() bool { return !alive(pid) && !alive(pid2) })
+		polltest.Until(t, "the end of the command", func() bool { return !proctest.Alive(pid) && !proctest.Alive(pid2) })
 		c.enter("exit\n")
 		if strings.Contains(c.screen.String(), "LOCK LOST") {
 			t.Errorf("--pgroup %s: the lock was lost", group)
@@ -69,20 +70,20 @@ func TestJobSuspendedForTooLongIsKilled(t *testing.T) {
 	c.see("prompt>")
 	c.enter("pawl run --pgroup new --ttl 9 -k 0.5 k -- " + ticker + dir + "; echo \"code $?\"\n")
 	polltest.Until(t, "the command", func() bool {
-		return len(words(t, filepath.Join(dir, "apart"))) > 0 && len(words(t, filepath.Join(dir, "ticks"))) > 0
+		return len(proctest.Words(t, filepath.Join(dir, "apart"))) > 0 && len(proctest.Words(t, filepath.Join(dir, "ticks"))) > 0
 	})
-	pid, pid2 := words(t, filepath.Join(dir, "pid"))[0], words(t, filepath.Join(dir, "pid2"))[0]
+	pid, pid2 := proctest.Words(t, filepath.Join(dir, "pid"))[0], proctest.Words(t, filepath.Join(dir, "pid2"))[0]
 	c.enter("\x1a")
 	c.see("Stopped")
 	if code, _ := ask(t, c.url, "run", "--wait", "1m", "k", "--", "true"); code != 0 {
 		t.Fatalf("got exit code %d of the next holder, want 0", code)
 	}
-	ticks, apart := len(words(t, filepath.Join(dir, "ticks"))), len(words(t, filepath.Join(dir, "apart")))
+	ticks, apart := len(proctest.Words(t, filepath.Join(dir, "ticks"))), len(proctest.Words(t, filepath.Join(dir, "apart")))
 	c.enter("fg\n")
 	c.see("LOCK LOST")
 	c.see("KILL sent")
-	polltest.Until(t, "the end of the command", func() bool { return !alive(pid) && !alive(pid2) })
-	if got, got2 := len(words(t, filepath.Join(dir, "ticks"))), len(words(t, filepath.Join(dir, "apart"))); got != ticks || got2 != apart {
+	polltest.Until(t, "the end of the command", func() bool { return !proctest.Alive(pid) && !proctest.Alive(pid2) })
+	if got, got2 := len(proctest.Words(t, filepath.Join(dir, "ticks"))), len(proctest.Words(t, filepath.Join(dir, "apart"))); got != ticks || got2 != apart {
 		t.Errorf("got %d and %d ticks after the lease had ended, want none", got-ticks, got2-apart)
 	}
 	c.enter("echo again: $?\n")
@@ -134,14 +135,14 @@ func TestStoppedWrapperKillsItsCommandWhenItGoesOn(t *testing.T) {
 	t.Parallel()
 	url, name := fileURL(t), filepath.Join(t.TempDir(), "pid")
 	run := startPawl(t, url, "run", "--ttl", "9", "-k", "0.5", "k", "--", "sh", "-c", `trap "" TERM; echo $$ >"$1"; while :; do sleep 0.1; done`, "sh", name)
-	polltest.Until(t, "the command", func() bool { return len(words(t, name)) == 1 })
+	polltest.Until(t, "the command", func() bool { return len(proctest.Words(t, name)) == 1 })
 	_ = run.cmd.Process.Signal(syscall.SIGSTOP)
 	polltest.Until(t, "the end of the lease", func() bool { return !isHeld(t, url, "k") })
 	_ = run.cmd.Process.Signal(syscall.SIGCONT)
 	if ws := run.wait(); ws.ExitStatus() != exitLost {
 		t.Errorf("got exit status %d, want %d", ws.ExitStatus(), exitLost)
 	}
-	if alive(words(t, name)[0]) {
+	if proctest.Alive(proctest.Words(t, name)[0]) {
 		t.Error("the command is alive")
 	}
 	for _, want := range []string{"LOCK LOST \"k\"", "KILL sent"} {
@@ -171,8 +172,8 @@ func TestJobInTheBackgroundLeavesTheTerminalAlone(t *testing.T) {
 	c.see("prompt>")
 	c.enter("pawl run k -- sh -c 'echo $$ $PPID >pids; while :; do sleep 0.1; done'\n")
 	name := filepath.Join(c.cmd.Dir, "pids")
-	polltest.Until(t, "the command", func() bool { return len(words(t, name)) == 2 })
-	command, wrapper := words(t, name)[0], words(t, name)[1]
+	polltest.Until(t, "the command", func() bool { return len(proctest.Words(t, name)) == 2 })
+	command, wrapper := proctest.Words(t, name)[0], proctest.Words(t, name)[1]
 	c.enter("\x1a")
 	c.see("Stopped")
 	c.enter("bg; echo back-$((1+1))\n")
@@ -181,7 +182,7 @@ func TestJobInTheBackgroundLeavesTheTerminalAlone(t *testing.T) {
 	if err := exec.Command("sh", "-c", "kill -KILL "+command).Run(); err != nil {
 		t.Fatal(err)
 	}
-	polltest.Until(t, "the end of the wrapper", func() bool { return !alive(wrapper) })
+	polltest.Until(t, "the end of the wrapper", func() bool { return !proctest.Alive(wrapper) })
 	c.enter("echo still-$((40+2))\n")
 	c.see("still-42")
 }

@@ -131,7 +131,7 @@ func (s *store) openForAnotherClient(ctx context.Context, lay func() *verify.Wir
 	case <-doctor.ConnectAhead(b):
 	case <-ctx.Done():
 	}
-	return withRelogin(b, s.password), nil
+	return s.password.WithRelogin(b), nil
 }
 
 // shared wraps a backend that several simulated clients share, and ignores their calls of Close.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/proctest"
 )
 
 // A store may rerun its credential plugin while the command runs. The tree must not reap that child.
@@ -16,7 +17,7 @@ func TestAChildOfExecKeepsItsStatus(t *testing.T) {
 	if err := plugin.Start(); err != nil {
 		t.Fatal(err)
 	}
-	polltest.Until(t, "the end of the plugin", func() bool { return !alive(strconv.Itoa(plugin.Process.Pid)) })
+	polltest.Until(t, "the end of the plugin", func() bool { return !proctest.Alive(strconv.Itoa(plugin.Process.Pid)) })
 	tree.Signal(syscall.SIGKILL)
 	polltest.Until(t, "the end of the tree", tree.Empty)
 	if err := plugin.Wait(); err != nil {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/proctest"
 )
 
 // startEarlierChild starts a child as a shell does before it executes pawl: without package os/exec.
@@ -41,7 +42,7 @@ func TestAnEarlierChildIsNeitherStoppedNorAwaited(t *testing.T) {
 	}
 
 	tree.Stop(syscall.SIGTERM, nil)
-	if !alive(logger) {
+	if !proctest.Alive(logger) {
 		t.Error("the earlier child was stopped")
 	}
 }
@@ -49,12 +50,12 @@ func TestAnEarlierChildIsNeitherStoppedNorAwaited(t *testing.T) {
 func TestTheOrphanOfAnEarlierChildIsNoPartOfTheTree(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pid")
 	launcher := startEarlierChild(t, `sleep 1000 & echo $! >"$1"; wait`, file)
-	polltest.Until(t, "the launcher's child", func() bool { return len(lines(t, file)) == 1 })
+	polltest.Until(t, "the launcher's child", func() bool { return len(proctest.Words(t, file)) == 1 })
 	tree := start(t, false, "exit 0")
 	tree.Exit()
 
 	_ = syscall.Kill(launcher, syscall.SIGKILL)
-	polltest.Until(t, "the end of the launcher", func() bool { return !alive(strconv.Itoa(launcher)) })
+	polltest.Until(t, "the end of the launcher", func() bool { return !proctest.Alive(strconv.Itoa(launcher)) })
 	if left := tree.Processes(); len(left) > 0 {
 		t.Errorf("got the processes %v, want none", left)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/internal/testkit/polltest"
+	"github.com/pawlock/pawl/internal/testkit/proctest"
 )
 
 func TestAScriptThatIsNotReapedYetIsNotFound(t *testing.T) {
@@ -15,7 +16,7 @@ func TestAScriptThatIsNotReapedYetIsNotFound(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer script.Wait()
-	polltest.Until(t, "the end of the script", func() bool { return !alive(strconv.Itoa(script.Process.Pid)) })
+	polltest.Until(t, "the end of the script", func() bool { return !proctest.Alive(strconv.Itoa(script.Process.Pid)) })
 
 	if _, err := proc.FindScript(script.Process.Pid); err == nil {
 		t.Error("got a script, want an error")

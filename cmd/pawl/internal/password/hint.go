@@ -1,8 +1,8 @@
-package main
+package password
 
 import (
 	"cmp"
-	"fmt"
+	"os"
 	"strings"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
@@ -11,15 +11,15 @@ import (
 	"github.com/pawlock/pawl/storeurl"
 )
 
-// diagnosePassword returns what to tell the user if server denies access, or "" if it has a
+// diagnose returns what to tell the user if server denies access, or "" if it has a
 // password. The hint never quotes the password or the user name.
-func (p *program) diagnosePassword(server *storeurl.URL) string {
+func (s *Source) diagnose(server *storeurl.URL) string {
 	switch {
 	case server.Password != "":
-	case p.passwordFile == "" && p.passwordCommand != "":
+	case s.File == "" && s.Command != "":
 		return "the password command printed nothing, or an empty first line: make it print the password on standard output"
-	case p.passwordFile != "", server.Refresh != nil: // the latter is a systemd credential
-		return "the password file " + plain.Quote(cmp.Or(p.passwordFile, credential())) +
+	case s.File != "", server.Refresh != nil: // the latter is a systemd credential
+		return "the password file " + plain.Quote(cmp.Or(s.File, Credential())) +
 			" is empty, or starts with an empty line: put the password on its first line"
 	case userMayBePassword(server):
 		return "the URL has a user name but no password: if that name is the password, the colon before it is missing, " +
@@ -30,16 +30,9 @@ func (p *program) diagnosePassword(server *storeurl.URL) string {
 	return ""
 }
 
-// withHint returns the text of f with hint, which replaces the general advice of a denial. It stays
-// one line, because a log or an alert may show only the last.
-func withHint(f *failure, hint string) string {
-	exit := fmt.Sprintf(" exit %d", f.code)
-	return strings.TrimSuffix(storeerror.WithoutAdvice(f.text), exit) + " Hint: " + hint + "." + exit
-}
-
-// withPackageHint is [withHint] for users of the Python and Node packages. They can't pass flags,
-// so Redis's general advice, which names flags, is replaced even if hint is empty.
-func withPackageHint(denial, hint string) string {
+// WithPackageHint returns denial with hint, for users of the Python and Node packages. They can't pass
+// flags, so Redis's general advice, which names flags, is replaced even if hint is empty.
+func WithPackageHint(denial, hint string) string {
 	bare := storeerror.WithoutAdvice(denial)
 	switch {
 	case hint != "":
@@ -58,4 +51,10 @@ func withPackageHint(denial, hint string) string {
 // as a user name, but redis-cli reads it as the password.
 func userMayBePassword(server *storeurl.URL) bool {
 	return server.User != "" && server.Password == "" && open.StoreOf(server).Schemes[0].Name == "redis"
+}
+
+// MustHideUser reports whether the user name of server may be a password that lacks its colon.
+func (s *Source) MustHideUser(server storeurl.URL) bool {
+	server.AddPasswords(os.LookupEnv)
+	return userMayBePassword(&server) && s.File == "" && s.Command == "" && Credential() == ""
 }
