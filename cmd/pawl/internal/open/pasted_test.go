@@ -47,7 +47,10 @@ func TestAPastedURLMeansTheSameAsACleanOne(t *testing.T) {
 
 func TestARefusalSaysWhatToType(t *testing.T) {
 	for raw, want := range map[string]string{
-		"cache:6379":                              "is one of file, redis, rediss",
+		"cache:6379":                              "write redis:// before the host",
+		"cache:6380":                              "is one of file, redis, rediss",
+		"MARKER@db:5432":                          "write postgres://",
+		"$MARKER":                                 "nothing has expanded",
 		"s3://locks?endpoint_url=x":               "explains endpoint, region",
 		"kubernetes://jobs?contxt=x":              "context",
 		"/var/lib/pawl":                           "file:///dir",
