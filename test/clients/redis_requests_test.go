@@ -78,7 +78,7 @@ func transcript(s redisScene, options []any) (lines []string, slow bool) {
 		if strings.Contains(line, "pawl-resumed/") { // A marker is a plain mutex, whose key follows a random ID.
 			continue
 		}
-		if c.is("inspect.lua") && strings.Contains(line, "own") { // Unlike pawl serve, Node remembers when its job began.
+		if c.is("inspect.lua") && jobKey.MatchString(line) { // Unlike pawl serve, Node knows the age of a job that it has acquired.
 			continue
 		}
 		for _, r := range varyingParts {
@@ -99,6 +99,8 @@ func (s redisScene) endQuarantine(w *worker) {
 	b.want("held")
 	b.leave()
 }
+
+var jobKey = regexp.MustCompile(`(own|passed)3 `)
 
 var varyingParts = []struct {
 	pattern *regexp.Regexp
