@@ -30,6 +30,7 @@ LOGGING = {"version": 1, "disable_existing_loggers": False,
     "handlers": {"stderr": {"class": "logging.StreamHandler"}}, "root": {"handlers": ["stderr"]}}
 DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "ATOMIC_REQUESTS": True, "CONN_MAX_AGE": None,
     "USER": "postgres", "HOST": "127.0.0.1", "PORT": %s, "NAME": %q}}
+TESTING, PAWL_URL = False, %q
 `
 
 const djangoURLs = `# urls.py
@@ -71,8 +72,8 @@ func TestTheGuideForDjango(t *testing.T) {
 	cmd := python(t, debian, "-m", "gunicorn", "--preload", "--workers=4", "--timeout=0", "--bind", address, "wsgi")
 	cmd.Dir, cmd.Env = t.TempDir(), append(cmd.Env, "DJANGO_SETTINGS_MODULE=settings")
 	for _, code := range []string{
-		fmt.Sprintf(djangoSettings, u.Port(), u.Path[1:]), djangoURLs, djangoApplication, djangoModels, djangoMigration,
-		"# shop/__init__.py", "# shop/migrations/__init__.py", change(t, guide[0], documented, startOnRedis(t), "wait=5, max_hold=20", "wait=600, max_hold=600"), guide[1],
+		fmt.Sprintf(djangoSettings, u.Port(), u.Path[1:], startOnRedis(t)), djangoURLs, djangoApplication, djangoModels, djangoMigration,
+		"# shop/__init__.py", "# shop/migrations/__init__.py", change(t, guide[0], `5, "max_hold": 20`, `600, "max_hold": 600`), guide[1], guide[2],
 	} {
 		save(t, cmd.Dir, code)
 	}

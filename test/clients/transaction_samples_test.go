@@ -52,7 +52,7 @@ func TestPythonTransactionsOnTheOldestLibraries(t *testing.T) {
 func testPythonTransactions(t *testing.T, which string, databases []string) {
 	cmd := python(t, which, append([]string{"transactions.py"}, databases...)...)
 	cmd.Env = append(cmd.Env, "DJANGO_MIGRATION="+blocks(t, "guides/django.md", "python", "# shop/migrations")[0],
-		"DJANGO_VIEW="+change(t, blocks(t, "guides/django.md", "python", "# shop/views.py")[0], "from .models import Counter", "", "max_hold=20", "max_hold=600"))
+		"DJANGO_VIEW="+change(t, blocks(t, "guides/django.md", "python", "# shop/views.py")[0], "from .models import Counter", "", "from .locks import locks", ""))
 	output(t, cmd)
 }
 
@@ -148,7 +148,7 @@ func pythonTransactions(which string) []transactionSample {
 		sample("async_session", "account/1", "guides/fencing.md", "from sqlalchemy", "await session.flush(); await session.execute(text(%q))",
 			"(engine)", "(engine, class_=AsyncSession)", "def ", "async def ", "with ", "async with ", "session.get", "await session.get"),
 		sample("django", "counter/1", "guides/django.md", "# shop/views.py", "connection.cursor().execute(%q)",
-			"from .models import Counter", "", `locks = pawlock.Client("`+documented+`")`, ""),
+			"from .models import Counter", "", "from .locks import locks", "", `{pk}")`, `{pk}", wait=5, max_hold=20)`),
 		sample("psycopg", "account/1", "guides/fencing-sql.md", "def deposit", "db.execute(%q)"),
 		sample("async_psycopg", "account/1", "guides/fencing-sql.md", "def deposit", "await db.execute(%q)",
 			"def ", "async def ", "with ", "async with ", "db.execute", "await db.execute"),

@@ -378,8 +378,7 @@ class Django(Checks):
         view = os.environ["DJANGO_VIEW"]
         # Django sends get_or_create to the primary anyway, but a reader's copy may use get.
         for want, code in enumerate([view, view.replace("get_or_create(pk=pk)", "get(pk=pk), False")], 1):
-            with mock.patch("pawlock.Client", return_value=self.client):
-                exec(code, names := {"Counter": Counter})  # noqa: S102 - it is the manual's
+            exec(code, names := {"Counter": Counter, "locks": self.client})  # noqa: S102 - it is the manual's
             with django.test.override_settings(DATABASE_ROUTERS=[router]):
                 self.assertEqual(names["increment"](None, 1).content, b'{"value": %d}' % want)
 

@@ -1,0 +1,8 @@
+from django.db import models
+
+
+class Mail(models.Model):
+    to = models.TextField(default="ann@example.com")
+    subject = models.TextField()
+    body = models.TextField()
+    state = models.TextField(default="due")
