@@ -1,6 +1,7 @@
 package compat_test
 
 import (
+	"encoding/json"
 	"strconv"
 	"strings"
 	"testing"
@@ -66,7 +67,13 @@ func TestALossOfOneReleasePausesTheOtherOnRedis(t *testing.T) {
 		server.Start()
 
 		polltest.Until(t, "the holder has reported its loss", func() bool { return markerOf(server).why == "lost" })
-		rival.exits(t, 69, "run", "--wait=0", "k", "true")
+		status, body := request(t, "POST", rival.serve(t)+"/v1/acquire", `{"key":"k"}`)
+		var refusal struct {
+			PausedMS int `json:"paused_ms"`
+		}
+		if err := json.Unmarshal([]byte(body), &refusal); err != nil || status != 503 || refusal.PausedMS <= 1500 {
+			t.Errorf("%s after a loss of %s: got %d %s, want the full pause", rival.name, holder.name, status, body)
+		}
 		resign()
 	}
 }
