@@ -30,6 +30,11 @@ func TestConformance(t *testing.T) {
 							return b
 						},
 						Stall: func(b driver.Backend, d time.Duration) { stalls[b].Stall(d) },
+						Forget: func(string) {
+							s.mu.Lock()
+							defer s.mu.Unlock()
+							clear(s.leases)
+						},
 					}
 				},
 				Wrap: synctest.Test, TTL: 2 * time.Second,

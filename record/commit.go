@@ -16,7 +16,8 @@ import (
 //     starts no earlier than the store's time when the request reached this backend: see storeTime. The
 //     holder, in package pawl, counts from before it made the request, so the holder stops first.
 //
-// The exceptions are a forced release, and a store whose clock is set forward.
+// The exceptions are a forced release, a store whose clock is set forward, and one that loses writes.
+// lost.go narrows the last.
 //
 // In this file, k is the cached state of one key, which one goroutine uses at a time. A batch
 // contains requests for that key that all arrived before commit was called.
@@ -43,10 +44,11 @@ func (b *backend) commit(ctx context.Context, k *keyState, batch []*request) (ag
 	}
 	changes := make([]*change, len(batch))
 	for i, r := range batch {
+		r.holdsBack = k.holdsBack(r.claim.ID)
 		changes[i] = &r.change
 		r.swaps.find(k.line.history)
 	}
-	d := decide(k.line, &k.waiters, changes, now, b.format, k.inOrder(now.earliest))
+	d := decide(k.line, &k.waiters, changes, now, b.format, k.inOrder(now.earliest), k.lostHoldersFor(batch))
 	for i, r := range batch {
 		r.result = d.results[i]
 	}
@@ -138,7 +140,7 @@ func (b *backend) load(ctx context.Context, k *keyState) error {
 	r, clock, err := read(ctx, b.store, k.key)
 	if err == nil {
 		k.slowPolls = 0
-		err = k.keep(k.key, r, clock)
+		err = k.update(r, clock)
 	}
 	if err == nil {
 		k.noteRecord()

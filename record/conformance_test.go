@@ -21,7 +21,8 @@ func TestConformance(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			drivertest.Run(t, drivertest.Harness{
 				New: func(*testing.T) drivertest.Store {
-					s := store(newServer())
+					server := newServer()
+					s := store(server)
 					wires := make(map[driver.Backend]*wire)
 					return drivertest.Store{
 						Connect: func() driver.Backend {
@@ -33,7 +34,8 @@ func TestConformance(t *testing.T) {
 							wires[b] = w
 							return b
 						},
-						Stall: func(b driver.Backend, d time.Duration) { wires[b].stall(d) },
+						Stall:  func(b driver.Backend, d time.Duration) { wires[b].stall(d) },
+						Forget: func(key string) { delete(server.records, key) },
 					}
 				},
 				Wrap:   synctest.Test,

@@ -1,6 +1,8 @@
 package record
 
 import (
+	"slices"
+
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/backlog"
 	"github.com/pawlock/pawl/internal/rule"
@@ -25,6 +27,8 @@ type change struct {
 	// These flags restrict what an acquire does if it can't be granted.
 	onlyTries bool // don't wait in the queue
 	onlyReads bool // neither join the queue nor renew an existing place in it
+
+	holdsBack bool // the claim was queued before the store lost writes: see lost.go
 }
 
 // A result is the outcome of one change.
@@ -58,8 +62,8 @@ type format struct {
 //
 // Only the methods of [rule.Line] grant or end a claim. A [backlog.Edit] calls those methods,
 // and otherwise only moves waiters: from memory into the stored queue or, unless inOrder is set,
-// to its head.
-func decide(stored *line, waiters *backlog.Waiters, changes []*change, now storeTime, f format, inOrder bool) decision {
+// to its head. The changes are decided as if the holders in lost were still there.
+func decide(stored *line, waiters *backlog.Waiters, changes []*change, now storeTime, f format, inOrder bool, lost []lostHolder) decision {
 	l := stored.clone()
 	earliest := l.at(now.earliest)
 	before := l.clone()
@@ -71,7 +75,8 @@ func decide(stored *line, waiters *backlog.Waiters, changes []*change, now store
 		// record is deleted, tokens restart from that clock, and must still exceed the earlier ones.
 		latest.Wall = earliest.Wall // without the slack
 	}
-	d := decision{results: make([]result, len(changes)), line: l, edit: waiters.Edit(&l.Line, l.backlogs, latest)}
+	assumed := l.assume(lost, latest)
+	d := decision{results: make([]result, len(changes)), edit: waiters.Edit(&l.Line, l.backlogs, latest)}
 	d.edit.InOrder = inOrder
 	for _, i := range inQueueOrder(l, changes) {
 		last := l.LastID
@@ -80,6 +85,8 @@ func decide(stored *line, waiters *backlog.Waiters, changes []*change, now store
 		d.write.Grants = d.write.Grants || d.results[i].fresh
 	}
 	l.backlogs = d.edit.Notes
+	l = l.without(assumed) // the edit keeps them, so that its Commit wakes no waiter that holds back
+	d.line = l
 	d.changed = l.setBack || !l.equal(before)
 	d.write.Until, d.write.Wakes = now.earliest.Add(l.unused(earliest)), l.next(earliest)
 	return d
@@ -93,9 +100,18 @@ func inQueueOrder(l *line, changes []*change) []int {
 		order[i] = i
 	}
 	if c := changes[0]; c.op == acquireOp && !c.claim.Downgrade { // acquires are batched only with other acquires
+		// A waiter whose place was lost must join the queue again ahead of a newcomer.
+		slices.SortStableFunc(order, func(a, b int) int { return changes[a].rank() - changes[b].rank() })
 		backlog.Sort(&l.Line, order, func(i int) string { return changes[i].claim.ID })
 	}
 	return order
+}
+
+func (ch *change) rank() int {
+	if ch.holdsBack {
+		return 0
+	}
+	return 1
 }
 
 func (ch *change) apply(l *line, edit *backlog.Edit, now rule.Instant, maxSize int) (driver.Grant, error) {

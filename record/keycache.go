@@ -32,7 +32,8 @@ type keyState struct {
 	snapshot // used only by the owner
 	timing
 	waiters backlog.Waiters
-	users   int // goroutines between enter and leave; guarded by keyCache.mu
+	losses  []loss // used only by the owner
+	users   int    // goroutines between enter and leave; guarded by keyCache.mu
 }
 
 const maxNewKeys = 4096 // after this many new keys, the unused ones are evicted

@@ -73,7 +73,7 @@ func (b *backend) wrote(ctx context.Context, k *keyState, found Record, sent tim
 	if found.Now.IsZero() || found.Version == k.version || time.Since(sent) > slowSwap*k.trip() {
 		err = b.load(ctx, k)
 	} else {
-		err = k.keep(k.key, found, readSince(sent, found))
+		err = k.update(found, readSince(sent, found))
 	}
 	if err != nil {
 		return false, retry.Unknown(err)

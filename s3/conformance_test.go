@@ -3,6 +3,7 @@ package s3_test
 import (
 	"context"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -64,6 +65,11 @@ func TestConformance(t *testing.T) {
 					return b
 				},
 				Stall: func(b driver.Backend, d time.Duration) { stalls[b].Stall(d) },
+				Forget: func(string) {
+					for name := range server.Objects("") {
+						server.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodDelete, s3test.URL+"/"+name, nil))
+					}
+				},
 			}
 		},
 		Wrap: synctest.Test, TTL: time.Second,

@@ -138,6 +138,10 @@ type Store struct {
 	// Crash kills the store without a clean shutdown, and restarts it. If it is nil, only client
 	// crashes are tested.
 	Crash func()
+
+	// Forget makes the store lose all that it has of key, as in a failover to a replica that is behind.
+	// Set it if the backend's waiters then hold back, as those of package record do.
+	Forget func(key string)
 }
 
 // Run tests the backend of h, one subtest per guarantee.

@@ -1,7 +1,7 @@
 package drivertest
 
 // durability checks that grants survive a crash of their holder and, if the backend has the Durable
-// trait, a crash of the store.
+// trait, a crash of the store. It also checks what waiters do if the store loses a grant.
 func durability() []check {
 	crash := func(s *stage) {
 		if s.traits.Durable && s.store.Crash != nil {
@@ -30,6 +30,18 @@ func durability() []check {
 			p := s.process("new")
 			p.empty(key)
 			p.take(p.mutex(key))
+		}},
+		{"waiter_holds_back_after_a_loss", func(s *stage) {
+			s.needs(s.store.Forget != nil, "Forget")
+			key := s.key("k")
+			s.a.take(s.a.mutex(key))
+			waiter := queued(s.b.mutex(key))
+			s.b.refuse(waiter)
+
+			s.store.Forget(key)
+			s.b.refuse(waiter)
+			newcomer := s.process("new")
+			newcomer.refuse(newcomer.mutex(key))
 		}},
 		{"tokens_survive", func(s *stage) {
 			s.needs(s.traits.Durable, "Durable")

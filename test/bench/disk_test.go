@@ -19,15 +19,17 @@ func startEtcdOnDisk(t testing.TB) []string {
 
 func startZooKeeperOnDisk(t testing.TB) []string { return zooKeeperWith(t, "forceSync=yes") }
 
-func startPostgresOnDisk(t testing.TB) []string {
-	addrs := withTables(t, postgres, sqlstore.PostgreSQL, testserver.StartPostgres(testserver.OnDisk{TB: t}).Addr)
-	db := postgres(t, addrs)
+func startPostgresOnDisk(t testing.TB) []string { return []string{startFlushingPostgres(t).Addr} }
+
+func startFlushingPostgres(t testing.TB) *testserver.Database {
+	server := testserver.StartPostgres(testserver.OnDisk{TB: t})
+	db := postgres(t, withTables(t, postgres, sqlstore.PostgreSQL, server.Addr))
 	for _, query := range []string{"ALTER SYSTEM SET fsync = on", "SELECT pg_reload_conf()"} {
 		if _, err := db.ExecContext(t.Context(), query); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return addrs
+	return server
 }
 
 func startMySQLOnDisk(t testing.TB) []string {

@@ -27,8 +27,9 @@ func TestConformance(t *testing.T) {
 					t.Cleanup(alone.Unlock)
 					d = crashing.in(t)
 				}
+				forget := func(key string) { run(t, d.open(), "DELETE FROM pawl_lock WHERE name = '"+key+"'") }
 				if d.server == nil {
-					return drivertest.Store{Connect: func() driver.Backend { return d.backend(d.open()) }}
+					return drivertest.Store{Connect: func() driver.Backend { return d.backend(d.open()) }, Forget: forget}
 				}
 				var all []*sql.DB
 				store := storetest.Proxied(t, d.server.Addr, func(addr string) driver.Backend {
@@ -37,6 +38,7 @@ func TestConformance(t *testing.T) {
 					all = append(all, db)
 					return b
 				})
+				store.Forget = forget
 				store.Crash = func() {
 					d.server.Kill()
 					d.server.Start()

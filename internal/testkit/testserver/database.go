@@ -27,6 +27,7 @@ type Database struct {
 	argv  []string
 	ready func() error
 	dir   string
+	stop  os.Signal // what Kill sends
 
 	mu   sync.Mutex
 	kill func() // guarded by mu
@@ -75,6 +76,12 @@ func (d *Database) servePostgres(data string) *Database {
 // installed, it skips the test, or fails it if PAWL_REQUIRE names pgbouncer.
 func StartPgBouncer(t testing.TB, server *Database) *Database {
 	t.Helper()
+	return StartPgBouncerWithPool(t, server, 4)
+}
+
+// StartPgBouncerWithPool is StartPgBouncer with that many connections to the server.
+func StartPgBouncerWithPool(t testing.TB, server *Database, connections int) *Database {
+	t.Helper()
 	Require(t, "pgbouncer", "pgbouncer")
 	d := newDatabase(t, "pgbouncer", "postgres")
 	host, port, _ := net.SplitHostPort(server.Addr)
@@ -88,13 +95,51 @@ listen_port = %s
 unix_socket_dir =
 auth_type = any
 pool_mode = transaction
-default_pool_size = 4
+default_pool_size = %d
 max_client_conn = 1000
-`, host, port, ownHost, ownPort)
+`, host, port, ownHost, ownPort, connections)
 	if err := os.WriteFile(config, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	d.argv = []string{"pgbouncer", config}
+	d.ready = func() error { return admits(d.Addr) }
+	d.Start()
+	return d
+}
+
+// StartPgpool starts Pgpool-II in front of a primary and its standby. It sends every read that it may
+// to the standby, and takes only the sequence functions for writes, as a popular Helm chart sets it up.
+func StartPgpool(t testing.TB, primary, standby *Database) *Database {
+	t.Helper()
+	Require(t, "pgpool", "pgpool")
+	d := newDatabase(t, "pgpool", "postgres")
+	host, port, _ := net.SplitHostPort(d.Addr)
+	text := fmt.Sprintf(`backend_clustering_mode = 'streaming_replication'
+listen_addresses = '%s'
+port = %s
+pcp_listen_addresses = ''
+pcp_port = %s
+socket_dir = '%[4]s'
+pcp_socket_dir = '%[4]s'
+logdir = '%[4]s'
+pid_file_name = '%[4]s/pgpool.pid'
+num_init_children = 8
+pool_passwd = ''
+sr_check_user = 'postgres'
+load_balance_mode = on
+write_function_list = 'nextval,setval'
+`, host, port, FreePort(t), d.dir)
+	for i, server := range []*Database{primary, standby} {
+		host, port, _ := net.SplitHostPort(server.Addr)
+		text += fmt.Sprintf("backend_hostname%[1]d = '%s'\nbackend_port%[1]d = %[3]s\nbackend_weight%[1]d = %[1]d\n", i, host, port)
+	}
+
+	config, passwords := filepath.Join(d.dir, "pgpool.conf"), filepath.Join(d.dir, "pcp.conf")
+	if err := errors.Join(os.WriteFile(config, []byte(text), 0o644), os.WriteFile(passwords, nil, 0o644)); err != nil {
+		t.Fatal(err)
+	}
+	d.stop = os.Interrupt // its children would outlive SIGKILL
+	d.argv = []string{"pgpool", "-n", "-f", config, "-F", passwords}
 	d.ready = func() error { return admits(d.Addr) }
 	d.Start()
 	return d
@@ -220,7 +265,7 @@ func newDatabase(t testing.TB, what, user string) *Database {
 	case *testing.B, OnDisk:
 		dir = tempDir // an fsync must have its real cost
 	}
-	d := &Database{Addr: freeAddrs(t, 1)[0], t: t, what: what, user: user, dir: dir(t), log: new(Output)}
+	d := &Database{Addr: freeAddrs(t, 1)[0], t: t, what: what, user: user, dir: dir(t), stop: os.Kill, log: new(Output)}
 	if err := giveTo(user, d.dir); err != nil {
 		Miss(t, what, err.Error())
 	}
@@ -286,7 +331,7 @@ func (d *Database) launch() chan error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.kill = func() {
-		cmd.Process.Kill()
+		cmd.Process.Signal(d.stop)
 		<-gone
 	}
 	return ended

@@ -1,0 +1,62 @@
+package pgnotify
+
+import (
+	"context"
+	sqldriver "database/sql/driver"
+	"io"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+)
+
+// Parsing and planning take about half of the server's time for a lock. Prepared statements save that,
+// but belong to one server connection, and a pooler such as PgBouncer may run the next request on
+// another. A backend from a URL therefore starts each connection without them, and uses them once it
+// is busy and has turned out to be direct.
+
+// prepareAfter is the number of queries after which a connection counts as busy. A short-lived
+// process sends fewer, and so pays no round trip for the check or for preparing.
+const prepareAfter = 64
+
+// A preparingConnector wraps the connections of a pgx connector.
+type preparingConnector struct{ *hosts }
+
+var _ io.Closer = preparingConnector{} // sql.DB closes it
+
+// Connect implements driver.Connector.
+func (c preparingConnector) Connect(ctx context.Context) (sqldriver.Conn, error) {
+	conn, err := c.hosts.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &preparingConn{pgxConn: conn.(*stdlib.Conn)}, nil
+}
+
+type pgxConn = stdlib.Conn // the field needs another name than its method Conn
+
+type preparingConn struct {
+	*pgxConn
+	queries  int
+	prepares bool
+}
+
+// QueryContext implements driver.QueryerContext. Each load and each swap of an existing row is a query.
+func (c *preparingConn) QueryContext(ctx context.Context, query string, args []sqldriver.NamedValue) (sqldriver.Rows, error) {
+	c.queries++
+	if c.queries == prepareAfter {
+		c.prepares = isDirect(ctx, c.Conn())
+	}
+	if c.prepares {
+		args = slices.Concat([]sqldriver.NamedValue{{Value: pgx.QueryExecModeCacheStatement}}, args)
+	}
+	return c.pgxConn.QueryContext(ctx, query, args)
+}
+
+// isDirect reports whether conn is known to reach the server without a pooler. A pooler gives its
+// clients made-up process IDs, which differ from the one that the server reports.
+func isDirect(ctx context.Context, conn *pgx.Conn) bool {
+	var pid uint32
+	err := conn.QueryRow(ctx, "SELECT pg_backend_pid()", pgx.QueryExecModeSimpleProtocol).Scan(&pid)
+	return err == nil && pid == conn.PgConn().PID()
+}
