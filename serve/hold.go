@@ -22,17 +22,17 @@ type releaseIn struct {
 }
 
 type renewed struct {
-	Left   int64   `json:"left_ms"`
-	Notice *notice `json:"notice"`
-	Within int64   `json:"renew_within_ms,omitempty"`
+	Left   int64        `json:"left_ms"`
+	Notice *shownNotice `json:"notice"`
+	Within int64        `json:"renew_within_ms,omitempty"`
 }
 
 type gone struct {
-	Code    string  `json:"code"`
-	Error   string  `json:"error"`
-	Summary string  `json:"summary,omitempty"` // as in a problem
-	Reason  string  `json:"reason"`
-	Notice  *notice `json:"notice"`
+	Code    string       `json:"code"`
+	Error   string       `json:"error"`
+	Summary string       `json:"summary,omitempty"` // as in a problem
+	Reason  string       `json:"reason"`
+	Notice  *shownNotice `json:"notice"`
 
 	Repeated bool `json:"repeated,omitempty"` // this server received the same release before, and that earlier request may have released the lock
 }

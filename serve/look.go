@@ -28,13 +28,13 @@ func (h *Handler) inspect(w http.ResponseWriter, r *http.Request, u user) {
 		return
 	}
 	out := struct {
-		Key     string    `json:"key"`
-		Holders []claim   `json:"holders"`
-		Waiters []claim   `json:"waiters"`
-		Waiting int       `json:"waiting"`
-		Last    uint64    `json:"last_token"`
-		Notices []*notice `json:"notices"`
-	}{key, []claim{}, []claim{}, s.Waiting, s.Last, []*notice{}}
+		Key     string         `json:"key"`
+		Holders []claim        `json:"holders"`
+		Waiters []claim        `json:"waiters"`
+		Waiting int            `json:"waiting"`
+		Last    uint64         `json:"last_token"`
+		Notices []*shownNotice `json:"notices"`
+	}{key, []claim{}, []claim{}, s.Waiting, s.Last, []*shownNotice{}}
 	for _, holder := range s.Holders {
 		if holder.Held {
 			out.Holders = append(out.Holders, claimOf(holder))

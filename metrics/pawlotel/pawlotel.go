@@ -10,6 +10,7 @@
 // groups keys to limit cardinality: see [Options].
 //
 //	pawl.lock.acquire.duration  s          how long attempts took. error.type: busy, timeout, canceled or error
+//	pawl.lock.blocker.age       s          how long the holder had held a lock when a caller timed out or found it busy
 //	pawl.lock.waiting           {attempt}  attempts that are under way
 //	pawl.lock.held              {lock}     locks that this process holds
 //	pawl.lock.hold.duration     s          how long locks were held. If one was lost, error.type says why
@@ -61,6 +62,7 @@ type Telemetry struct {
 	tracer  trace.Tracer
 
 	acquire, hold, margin, store metric.Float64Histogram
+	blockerAge                   metric.Float64Histogram
 	waiting, held                metric.Int64UpDownCounter
 	renewErrors, pauses          metric.Int64Counter
 }
@@ -89,13 +91,14 @@ func New(opts *Options) *Telemetry {
 		return made(meter.Int64UpDownCounter(name, metric.WithDescription(description), metric.WithUnit(unit)))
 	}
 	return &Telemetry{
-		classes: measure.NewClasses(opts.Class),
-		tracer:  otel.Tracer(scope),
-		acquire: duration("pawl.lock.acquire.duration", "How long callers waited for a lock, until they got it or gave up."),
-		waiting: count("pawl.lock.waiting", "{attempt}", "Acquire attempts in progress."),
-		held:    count("pawl.lock.held", "{lock}", "Locks that this process holds."),
-		hold:    duration("pawl.lock.hold.duration", "How long locks were held until they were released or lost."),
-		margin:  duration("pawl.lock.renew.margin", "How much of the lease was left at a renewal."),
+		classes:    measure.NewClasses(opts.Class),
+		tracer:     otel.Tracer(scope),
+		acquire:    duration("pawl.lock.acquire.duration", "How long callers waited for a lock, until they got it or gave up."),
+		blockerAge: duration("pawl.lock.blocker.age", "How long the holder had held a lock when a caller timed out or found it busy."),
+		waiting:    count("pawl.lock.waiting", "{attempt}", "Acquire attempts in progress."),
+		held:       count("pawl.lock.held", "{lock}", "Locks that this process holds."),
+		hold:       duration("pawl.lock.hold.duration", "How long locks were held until they were released or lost."),
+		margin:     duration("pawl.lock.renew.margin", "How much of the lease was left at a renewal."),
 		renewErrors: made(meter.Int64Counter("pawl.lock.renew.errors",
 			metric.WithDescription("Renewals that failed."), metric.WithUnit("{renewal}"))),
 		pauses: made(meter.Int64Counter("pawl.lock.store.pauses",
@@ -177,6 +180,9 @@ func (t *Telemetry) attempted(ctx context.Context, key string, waited time.Durat
 	span.End(trace.WithTimestamp(now))
 	t.waiting.Add(ctx, -1, metric.WithAttributes(class))
 	t.acquire.Record(ctx, waited.Seconds(), metric.WithAttributes(attributes...))
+	if age, ok := measure.BlockerAge(err); ok {
+		t.blockerAge.Record(ctx, age.Seconds(), metric.WithAttributes(class))
+	}
 	return span.SpanContext()
 }
 

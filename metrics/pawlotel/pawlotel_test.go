@@ -84,6 +84,7 @@ pawl.lock.acquire.duration busy invoice: 1, 0s
 pawl.lock.acquire.duration invoice: 1, 0s
 pawl.lock.acquire.duration leader: 1, 0s
 pawl.lock.acquire.duration report: 1, 0s
+pawl.lock.blocker.age invoice: 1, 0s
 pawl.lock.held invoice: 0{lock}
 pawl.lock.held leader: 1{lock}
 pawl.lock.held report: 0{lock}

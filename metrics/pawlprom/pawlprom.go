@@ -8,6 +8,7 @@
 //
 //	pawl_acquire_total{class,result}      attempts that have ended: acquired, busy, timeout, canceled or error
 //	pawl_acquire_wait_seconds{class}      how long callers waited, until they got the lock or gave up
+//	pawl_blocker_age_seconds{class}       how long the holder had held a lock when a caller timed out or found it busy
 //	pawl_waiting{class}                   attempts that are under way
 //	pawl_held{class}                      locks that this process holds
 //	pawl_hold_seconds{class}              how long locks were held until they were released
@@ -55,7 +56,7 @@ type Metrics struct {
 
 	all              []prometheus.Collector // all of the collectors below
 	acquired         *prometheus.CounterVec
-	wait             *prometheus.HistogramVec
+	wait, blockerAge *prometheus.HistogramVec
 	waiting, held    *prometheus.GaugeVec
 	hold             *prometheus.HistogramVec
 	lost, renewed    *prometheus.CounterVec
@@ -84,6 +85,7 @@ func New(opts *Options) *Metrics {
 	}
 	m.acquired = counter("pawl_acquire_total", "Completed acquire attempts, by result.", "class", "result")
 	m.wait = histogram("pawl_acquire_wait_seconds", "How long callers waited for a lock, until they got it or gave up.", "class")
+	m.blockerAge = histogram("pawl_blocker_age_seconds", "How long the holder had held a lock when a caller timed out or found it busy.", "class")
 	m.waiting = gauge("pawl_waiting", "Acquire attempts in progress.", "class")
 	m.held = gauge("pawl_held", "Locks that this process holds.", "class")
 	m.hold = histogram("pawl_hold_seconds", "How long locks were held until they were released.", "class")
@@ -131,7 +133,7 @@ func (m *Metrics) class(key string) string {
 	for _, v := range []*prometheus.GaugeVec{m.waiting, m.held} {
 		v.WithLabelValues(class)
 	}
-	for _, v := range []*prometheus.HistogramVec{m.wait, m.hold, m.margin} {
+	for _, v := range []*prometheus.HistogramVec{m.wait, m.blockerAge, m.hold, m.margin} {
 		v.WithLabelValues(class)
 	}
 	return class
@@ -191,6 +193,9 @@ func (m *Metrics) attempted(key string, waited time.Duration, err error) {
 	m.acquired.WithLabelValues(class, result).Inc()
 	if result != "busy" { // "busy" comes from a TryAcquire, which does not wait, so it has no wait time to record
 		m.wait.WithLabelValues(class).Observe(waited.Seconds())
+	}
+	if age, ok := measure.BlockerAge(err); ok {
+		m.blockerAge.WithLabelValues(class).Observe(age.Seconds())
 	}
 }
 

@@ -81,6 +81,7 @@ func TestThePrometheusObservers(t *testing.T) {
 				"pawl_acquire_total class=invoice result=busy":           1,
 				"pawl_acquire_total class=invoice result=timeout":        1,
 				"pawl_acquire_wait_seconds_count class=invoice":          3,
+				"pawl_blocker_age_seconds_count class=invoice":           2,
 				"pawl_waiting class=invoice":                             0,
 				"pawl_held class=invoice":                                1,
 				"pawl_hold_seconds_count class=invoice":                  1,

@@ -1,5 +1,7 @@
 // Lock metrics for Prometheus. test/clients compares them with those of metrics/pawlprom.
+import { LockHeldError } from "./errors.js";
 import { checkOptions } from "./options.js";
+import { workingFor } from "./protocol.js";
 import type { Observer } from "./types.js";
 
 const BUCKETS = [0.001, 0.005, 0.025, 0.1, 0.5, 1, 2.5, 5, 7.5, 10, 20, 30, 60, 300, 1800, 7200];
@@ -62,6 +64,7 @@ export function prometheusObserver(promClient: PromClient, options: PrometheusOp
 
   const acquires = new Counter(metric("pawl_acquire_total", "Completed acquire attempts, by result.", ["class", "result"]));
   const wait = histogram("pawl_acquire_wait_seconds", "How long callers waited for a lock, until they got it or gave up.");
+  const blockerAge = histogram("pawl_blocker_age_seconds", "How long the holder had held a lock when a caller timed out or found it busy.");
   const waiting = new Gauge(metric("pawl_waiting", "Acquire attempts in progress."));
   const held = new Gauge(metric("pawl_held", "Locks that this process holds."));
   const hold = histogram("pawl_hold_seconds", "How long locks were held until they were released.");
@@ -74,7 +77,7 @@ export function prometheusObserver(promClient: PromClient, options: PrometheusOp
     for (const result of RESULTS) acquires.inc({ ...labels, result }, 0);
     for (const reason of REASONS) losses.inc({ ...labels, reason }, 0);
     for (const gauge of [waiting, held]) gauge.inc(labels, 0);
-    for (const durations of [wait, hold, margin]) durations.zero(labels);
+    for (const durations of [wait, blockerAge, hold, margin]) durations.zero(labels);
   });
   const countAcquire = (key: string, waitedMs: number, result: string): void => {
     const labels = labelsOf(key);
@@ -86,7 +89,12 @@ export function prometheusObserver(promClient: PromClient, options: PrometheusOp
   return {
     acquiring: (key) => waiting.inc(labelsOf(key), 1),
     acquired: ({ key }, waitedMs) => countAcquire(key, waitedMs, "acquired"),
-    notAcquired: countAcquire,
+    notAcquired(key, waitedMs, result, error) {
+      countAcquire(key, waitedMs, result);
+      const blocker = error instanceof LockHeldError ? error.holder : undefined;
+      const ageMs = blocker && workingFor.get(blocker);
+      if (ageMs !== undefined) blockerAge.observe(labelsOf(key), ageMs / 1000);
+    },
     renewed({ key }, _tookMs, leftMs) {
       renewals.inc({ result: "renewed" }, 1);
       margin.observe(labelsOf(key), leftMs / 1000);

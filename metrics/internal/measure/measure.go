@@ -94,6 +94,17 @@ func Result(err error) string {
 	return "error"
 }
 
+// BlockerAge returns for how long the holder that has made an acquire fail with err had held the lock. It
+// reports false if err names no holder that is still working, or the caller has only cancelled.
+func BlockerAge(err error) (time.Duration, bool) {
+	held, ok := errors.AsType[*driver.HeldError](err)
+	if !ok || errors.Is(err, context.Canceled) {
+		return 0, false
+	}
+	h := held.Holder
+	return h.Age, h.Held && !h.Done && h.Age >= 0
+}
+
 // LostReason returns why a lock was lost, or "" if err is not about a loss.
 func LostReason(err error) string {
 	lost := new(driver.LostError)

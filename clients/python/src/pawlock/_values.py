@@ -1,6 +1,6 @@
 """What the store says about other clients."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 
@@ -14,6 +14,9 @@ class Holder:
     """Its fencing token, or None if it has none or the store does not report it."""
     left: float | None
     """Seconds until its lock expires unless renewed, or None if there is no known expiry."""
+
+    # The seconds since its grant, if the store knows them, and it has not finished.
+    _working_for: float | None = field(default=None, compare=False, repr=False)
 
 
 @dataclass(frozen=True)
@@ -39,7 +42,10 @@ def holder_of(answer: dict[str, Any]) -> Holder | None:
 def read_holder(fields: dict[str, Any]) -> Holder:
     """Return the holder that one entry of a response's "holders" describes."""
     left_ms = fields["left_ms"]
-    return Holder(fields["label"], fields["token"] or None, left_ms / 1000 if left_ms >= 0 else None)
+    left = left_ms / 1000 if left_ms >= 0 else None
+    age_ms = fields.get("age_ms", -1)
+    is_working = fields["token"] and age_ms >= 0 and not fields.get("done")
+    return Holder(fields["label"], fields["token"] or None, left, age_ms / 1000 if is_working else None)
 
 
 def notice_of(answer: dict[str, Any]) -> Notice | None:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge, Histogram
 
-from ._errors import LockLostError, PawlError
+from ._errors import LockHeldError, LockLostError, PawlError
 from ._lease import Lease
 from ._observer import Observer
 
@@ -30,6 +30,7 @@ class _Series(NamedTuple):
     waiting: Gauge
     held: Gauge
     wait: Histogram
+    blocker_age: Histogram
     hold: Histogram
     margin: Histogram
 
@@ -72,6 +73,10 @@ class PrometheusObserver(Observer):
         self._wait = histogram(
             "pawl_acquire_wait_seconds", "How long callers waited for a lock, until they got it or gave up."
         )
+        self._blocker_age = histogram(
+            "pawl_blocker_age_seconds",
+            "How long the holder had held a lock when a caller timed out or found it busy.",
+        )
         self._waiting = gauge("pawl_waiting", "Acquire attempts in progress.")
         self._held = gauge("pawl_held", "Locks that this process holds.")
         self._hold = histogram("pawl_hold_seconds", "How long locks were held until they were released.")
@@ -90,7 +95,11 @@ class PrometheusObserver(Observer):
         _count_acquire(series, waited, "acquired")
 
     def not_acquired(self, key: str, waited: float, result: str, error: BaseException) -> None:
-        _count_acquire(self._class_of(key), waited, result)
+        series = self._class_of(key)
+        _count_acquire(series, waited, result)
+        blocker = error.holder if isinstance(error, LockHeldError) else None
+        if blocker and blocker._working_for is not None:
+            series.blocker_age.observe(blocker._working_for)
 
     def renewed(self, lease: Lease, took: float, left: float) -> None:
         self._renewals.labels("renewed").inc()
@@ -130,6 +139,7 @@ class PrometheusObserver(Observer):
             waiting=self._waiting.labels(name),
             held=self._held.labels(name),
             wait=self._wait.labels(name),
+            blocker_age=self._blocker_age.labels(name),
             hold=self._hold.labels(name),
             margin=self._margin.labels(name),
         )

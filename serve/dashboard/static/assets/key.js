@@ -174,7 +174,7 @@ function Dialog({ name: key, force, holders, live, say, close }) {
 				: holder.foreign ? "The next client gets the key immediately, and this holder is never notified. If its program stores the same value for each holder, pawl can't tell this one from the next."
 				: force ? "The next client in the queue gets the key immediately. This holder may keep working, and then only a fencing token stops its writes."
 				: `${holders.length > 1 ? "Each" : "The"} holder is notified at its next renewal, and decides when to release.`}
-				${holders.length > 16 && " Most stores keep only the last 16 requests of a key. To reach every holder, run pawl request-release --wait."}</p>
+				${holders.length > 16 && " A store keeps only 16 requests for a key, so only the first 16 are asked. To reach every holder, run pawl request-release --wait."}</p>
 			<label for="reason">Reason (shown to the holder)</label>
 			<input id="reason" required autocomplete="off" readonly=${busy} value=${why} onInput=${event => setWhy(event.target.value)}/>
 			<p role="alert" class=${busy ? "soft" : "bad"}>${busy ? "The request was sent, and can't be cancelled. Waiting for the result…" : obstacle || failed}</p>
