@@ -190,6 +190,20 @@ func TestALossThatARenewalHasFoundIsReported(t *testing.T) {
 	})
 }
 
+func TestALoserLooksForTheMasterUntilItsLeaseWouldHaveExpired(t *testing.T) {
+	c := lease(120 * s)
+	withLease(t, c, func(t *testing.T, f *fakeStore, r *Client) {
+		f.become(fakeMaster{refuses: true})
+		_, _ = r.Extend(t.Context(), c, func() (driver.Grant, error) { return driver.Grant{}, &driver.LostError{Reason: driver.Deleted} })
+		time.Sleep(119 * s)
+		f.become(fakeMaster{id: "b"})
+		time.Sleep(1 * s)
+		if g, _ := f.checkIn("b"); g.Report != ReportLost {
+			t.Errorf("got the check-in %+v, want the report of a loss", g)
+		}
+	})
+}
+
 func TestThePauseForALongLeaseCountsFromItsReport(t *testing.T) {
 	job := lease(110 * s)
 	job.OwnTTL = 30 * s

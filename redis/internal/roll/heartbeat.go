@@ -17,6 +17,7 @@ const (
 	heartbeatTimeout = 10 * time.Second
 
 	// giveUpAfter is how long an idle client tries to sign off. If it can't, the next restart pauses fully.
+	// A client with a longer lease tries for that long, because work under a lost lease may still be stopping.
 	giveUpAfter = time.Minute
 
 	signOffTimeout = time.Second
@@ -53,7 +54,7 @@ func (r *Client) heartbeat(s *session) {
 	defer r.mu.Unlock()
 	s.abandon, s.timer = nil, nil
 	switch {
-	case errors.Is(err, driver.ErrClosed), err != nil && r.unneededFor(s) > giveUpAfter:
+	case errors.Is(err, driver.ErrClosed), err != nil && r.unneededFor(s) > max(giveUpAfter, r.longest):
 		s.Member = Member{}
 	case err != nil && s.Entry == "" && r.unneededFor(s) > 0: // it has never checked in, so it is no witness
 		s.Member = Member{}

@@ -10,7 +10,7 @@ import type { Session, Sessions } from "./sessions.js";
 
 const HEARTBEAT_RETRY = 250; // A restarted server must hear of a loss within its grace.
 const HEARTBEAT_TIMEOUT = 10_000; // It is long, because a timeout replaces the connection, and new TLS handshakes prolong a stall.
-const GIVE_UP_AFTER = 60_000; // how long an idle client tries to sign off
+const GIVE_UP_AFTER = 60_000; // how long an idle client tries to sign off, or for its longest lease, whose work may still be stopping
 const SIGN_OFF_TIMEOUT = 1000;
 
 /** The clients that are on a roll. A program need not close them, so they sign off when it has nothing left to do. */
@@ -79,7 +79,7 @@ export class Heartbeats {
 
     clearTimeout(session.timer);
     session.timer = undefined;
-    const hopeless = failed && !session.busy && this.#unneededFor(session) > (session.entry ? GIVE_UP_AFTER : 0);
+    const hopeless = failed && !session.busy && this.#unneededFor(session) > (session.entry ? Math.max(GIVE_UP_AFTER, this.#sessions.longest) : 0);
     if (hopeless || !session.active) this.#forget(session);
     else this.#plan(session, failed && session.entry ? HEARTBEAT_RETRY : HEARTBEAT_EVERY);
   }
