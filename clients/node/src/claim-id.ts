@@ -1,6 +1,8 @@
 import { randomBytes, randomUUID } from "node:crypto";
 import { closeSync, openSync, readSync } from "node:fs";
 
+import { testFakesTimers } from "./timers.js";
+
 const DIGITS = 20;
 const IDS_PER_READ = 32;
 
@@ -39,6 +41,7 @@ export function isSingleUse(id: string): boolean {
  */
 function kernelDigits(): string | undefined {
   if (!unusedDigits) {
+    if (testFakesTimers()) return readKernelDigits()?.slice(0, DIGITS); // The test would count a fake tick as a pending timer.
     unusedDigits = readKernelDigits() ?? "";
     process.nextTick(() => (unusedDigits = ""));
   }
