@@ -160,6 +160,15 @@ test("after a failed heartbeat the client registers within 250 ms", async (t) =>
   assert.deepEqual([s.heartbeats, s.greetings.map(({ at }) => at)], [[500], [0, 750, 1000]]);
 });
 
+test("a client reports a loss after an outage that is shorter than the lease", async (t) => {
+  const s = scene(t);
+  await assert.rejects(s.renew(await s.acquire({ ttl: 120_000 }), () => Promise.reject(new GoneError("lost", "deleted", false))), GoneError);
+  s.failure = new Error("refused");
+  await s.pass(100_000);
+  s.failure = undefined;
+  assert.ok((await s.replace())?.lost);
+});
+
 test("a dark host is probed twice a second, and found at once when it returns", async (t) => {
   const s = scene(t);
   await s.acquire();
