@@ -5,7 +5,9 @@ import (
 	"io"
 	"io/fs"
 	"testing"
+	"time"
 
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/retry"
 	"github.com/pawlock/pawl/quorum"
 )
@@ -47,5 +49,22 @@ func TestNoMajorityErrorSaysThatANodeTimedOut(t *testing.T) {
 	err := &quorum.NoMajorityError{Op: "acquire", Need: 1, Why: "too few nodes responded", Votes: []quorum.Vote{{Node: "a", Said: "unknown"}}}
 	if got, want := err.Error(), "acquire: no majority: too few nodes responded, 1 of 1 nodes are needed; a: no response in time"; got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestAQuorumPausesUntilEnoughNodesGrantAgain(t *testing.T) {
+	paused := func(left time.Duration) quorum.Vote {
+		return quorum.Vote{Said: "refused", Err: &driver.Pause{Left: left, AtLeast: left / 2, Reason: driver.PauseLost}}
+	}
+	granted, failed := quorum.Vote{Said: "yes"}, quorum.Vote{Said: "unknown", Err: io.EOF}
+	for want, votes := range map[time.Duration][]quorum.Vote{
+		20: {paused(30), paused(10), paused(20)},
+		10: {paused(30), granted, paused(10)},
+		0:  {paused(30), failed, failed},
+	} {
+		pause, ok := errors.AsType[*driver.Pause](&quorum.NoMajorityError{Need: 2, Votes: votes})
+		if ok != (want > 0) || ok && (pause.Left != want || pause.AtLeast != want/2) {
+			t.Errorf("%v: got the pause %#v, want one of %v", votes, pause, want)
+		}
 	}
 }

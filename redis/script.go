@@ -38,6 +38,7 @@ var (
 	beatScript      = &script{name: "beat.lua"}
 	leftScript      = &script{name: "left.lua"}
 	pauseScript     = &script{name: "pause.lua"}
+	stayScript      = &script{name: "stay.lua"}
 	bootstrapScript = &script{name: "bootstrap.lua"}
 	factsScript     = &script{name: "facts.lua"}
 	checkScript     = &script{name: "check.lua"}

@@ -15,7 +15,7 @@ import (
 // A pacedStore has the pace of Redis. It reports pause to operators, unless that is nil.
 type pacedStore struct {
 	driver.Backend
-	pause error
+	pause *driver.Pause
 }
 
 func (s pacedStore) Traits() driver.Traits {
@@ -26,7 +26,7 @@ func (s pacedStore) Traits() driver.Traits {
 
 func (s pacedStore) Inspect(ctx context.Context, key string, q driver.Query) (driver.State, error) {
 	if q.Pauses != 0 && s.pause != nil {
-		return driver.State{Pauses: []string{s.pause.Error()}}, nil
+		return driver.State{Pauses: []driver.Pause{*s.pause}}, nil
 	}
 	return s.Backend.Inspect(ctx, key, q)
 }
@@ -48,8 +48,9 @@ func TestAPauseIsInTheErrorAndInTheListing(t *testing.T) {
 		t.Errorf("got the pause %q in the listing, want %q", text, pause)
 	}
 	b.Fail(pause)
-	if got := want(t, 503, h, "POST", "/v1/acquire", object{"key": "k"}); got["paused_ms"] != 60_000.0 {
-		t.Errorf("got %v, want paused_ms of a minute", got)
+	if got := want(t, 503, h, "POST", "/v1/acquire", object{"key": "k"}); got["paused_ms"] != 60_000.0 ||
+		got["pause_reason"] != "lost" || !strings.Contains(got["error"].(string), " is in quarantine for 1m0s more: the server has lost writes") {
+		t.Errorf("got %v, want a pause of a minute and its reason, also in words", got)
 	}
 }
 
@@ -59,6 +60,22 @@ func TestNotEveryPassAsksForAPause(t *testing.T) {
 		viewUntil(t, newHandler(t, b, nil), time.Now().Add(8500*time.Millisecond))
 		if passes, asked := b.scans.Load(), b.looks.Load(); passes != 9 || asked != 3 {
 			t.Errorf("got %d passes and %d requests for a pause, want 9 and 3", passes, asked)
+		}
+	})
+}
+
+func TestAGrantTellsOfThePauseThatHasDelayedIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		h := newHandler(t, b, nil)
+		b.Fail(&driver.Pause{Left: time.Minute, Reason: driver.PauseAbsent})
+		time.AfterFunc(2100*time.Millisecond, func() { b.Fail(nil) })
+		got := want(t, 200, h, "POST", "/v1/acquire", object{"key": "k", "wait_ms": 10_000})
+		if pause, _ := got["pause"].(map[string]any); pause["began_ago_ms"] != 2250.0 || pause["lasts_ms"] != 2000.0 {
+			t.Errorf("got %v, want a pause that began 2250 ms ago, and refused for 2000 ms", got)
+		}
+		if got := want(t, 200, h, "POST", "/v1/acquire", object{"key": "other"}); got["pause"] != nil {
+			t.Errorf("got %v after the pause, want no word of it", got)
 		}
 	})
 }

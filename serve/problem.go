@@ -18,8 +18,11 @@ type problem struct {
 	Code     string `json:"code"`
 	Error    string `json:"error"`
 	Summary  string `json:"summary,omitempty"`   // Error without its advice on retrying, for a client that retries by itself
-	Starting bool   `json:"starting,omitempty"`  // the store is starting up, and will recover without intervention
+	Starting bool   `json:"starting,omitempty"`  // the store will recover without intervention
 	Paused   int64  `json:"paused_ms,omitempty"` // how long its default quarantine may still last
+
+	PauseReason driver.PauseReason `json:"pause_reason,omitempty"`
+	Pause       *shownDelay        `json:"pause,omitempty"`
 }
 
 // These codes say more than the status does. openapi.yaml lists all.
@@ -112,15 +115,21 @@ func (h *Handler) storeFailed(op, key string, err error, unknown string) answer 
 	if errors.As(err, new(refusedRetry)) {
 		refused = failed
 	}
+	pause, paused := errors.AsType[*driver.Pause](err)
 
 	switch {
 	case errors.Is(err, fs.ErrPermission) && retry.SecondError(err) != nil: // the retry was denied, but the original request may have taken effect
 		return failed(http.StatusBadGateway, store+" closed the connection, and denied the retry"+cause)
 	case errors.Is(err, fs.ErrPermission):
 		return answer{http.StatusBadGateway, problem{Code: codeDenied, Error: store + " does not permit it to this server" + cmp.Or(cause, ", whose log says more")}}
-	case errors.Is(err, retry.ErrEnding) && errors.Is(err, driver.ErrRefused):
-		p := refused(http.StatusServiceUnavailable, store+" is starting"+cause).body.(problem)
-		p.Starting, p.Paused = true, retry.PauseLeft(err).Milliseconds()
+	case paused && errors.Is(err, driver.ErrRefused):
+		p := refused(http.StatusServiceUnavailable, store+" is "+pause.Error()).body.(problem)
+		p.Starting, p.Paused = retry.Ends(err), retry.PauseLeft(err).Milliseconds()
+		p.PauseReason = cmp.Or(pause.Reason, driver.PauseExplicit)
+		return answer{http.StatusServiceUnavailable, p}
+	case retry.Ends(err) && errors.Is(err, driver.ErrRefused):
+		p := refused(http.StatusServiceUnavailable, store+" is not ready yet"+cause).body.(problem)
+		p.Starting = true
 		return answer{http.StatusServiceUnavailable, p}
 	case errors.Is(err, driver.ErrRefused), errors.Is(err, driver.ErrClosed):
 		return refused(http.StatusServiceUnavailable, store+" is unavailable"+cause)

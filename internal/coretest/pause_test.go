@@ -23,16 +23,6 @@ type pausingStore struct {
 	renewer atomic.Value
 }
 
-// A pausedError implements retry.Pause.
-type pausedError time.Duration
-
-func (pausedError) Error() string { return "paused" }
-func (pausedError) Unwrap() error { return driver.ErrRefused }
-
-func (e pausedError) PausedFor() (atLeast, atMost time.Duration, ok bool) {
-	return time.Duration(e), time.Duration(e), true
-}
-
 func (s *pausingStore) pause(d time.Duration) { s.until.Store(new(time.Now().Add(d))) }
 
 func (s *pausingStore) doubt(key string) {
@@ -49,7 +39,7 @@ func (s *pausingStore) Traits() driver.Traits {
 func (s *pausingStore) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	s.renewer.Store(c.Renewer)
 	if until := s.until.Load(); until != nil && time.Until(*until) > 0 {
-		return driver.Grant{}, pausedError(time.Until(*until))
+		return driver.Grant{}, backendtest.Pause(time.Until(*until))
 	}
 	return s.Backend.Acquire(ctx, c)
 }

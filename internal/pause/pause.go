@@ -24,7 +24,7 @@ func Find(ctx context.Context, b driver.Backend, key string) string {
 	case 0:
 		return ""
 	case 1:
-		return "a server is " + state.Pauses[0]
+		return "a server is " + state.Pauses[0].String()
 	}
 	return fmt.Sprintf("%d servers are in quarantine; one is %s", len(state.Pauses), state.Pauses[0])
 }

@@ -21,6 +21,7 @@
 //
 //	pawl.lock.store.duration    s          how long requests took. error.type: error if the store did not serve it
 //	pawl.lock.store.pauses      {pause}    pauses of Redis after a restart or failover. It has no operation
+//	pawl.lock.store.paused      s          how long they are known to last
 //
 // There are two spans, both with the attribute pawl.lock.key. "lock acquire" covers the attempt
 // to acquire. "lock hold" lasts from the grant to the release or loss, and links to "lock
@@ -65,6 +66,7 @@ type Telemetry struct {
 	blockerAge                   metric.Float64Histogram
 	waiting, held                metric.Int64UpDownCounter
 	renewErrors, pauses          metric.Int64Counter
+	paused                       metric.Float64Counter
 }
 
 // An openSpan is the span of a lease that is still held.
@@ -103,6 +105,8 @@ func New(opts *Options) *Telemetry {
 			metric.WithDescription("Renewals that failed."), metric.WithUnit("{renewal}"))),
 		pauses: made(meter.Int64Counter("pawl.lock.store.pauses",
 			metric.WithDescription("Pauses after a restart or failover that delayed an acquire."), metric.WithUnit("{pause}"))),
+		paused: made(meter.Float64Counter("pawl.lock.store.paused",
+			metric.WithDescription("How long those pauses are known to last."), metric.WithUnit("s"))),
 		store: duration("pawl.lock.store.duration", "How long requests to the store took."),
 	}
 }
@@ -125,7 +129,12 @@ func (t *Telemetry) Backend(b driver.Backend) driver.Backend {
 			attributes = append(attributes, errorType("error"))
 		}
 		t.store.Record(context.Background(), took.Seconds(), metric.WithAttributes(attributes...))
-	}, func() { t.pauses.Add(context.Background(), 1, metric.WithAttributes(store)) })
+	}, func(isNew bool, more time.Duration) {
+		if isNew {
+			t.pauses.Add(context.Background(), 1, metric.WithAttributes(store))
+		}
+		t.paused.Add(context.Background(), more.Seconds(), metric.WithAttributes(store))
+	})
 }
 
 func errorType(name string) attribute.KeyValue { return attribute.String("error.type", name) }

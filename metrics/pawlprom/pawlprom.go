@@ -19,9 +19,10 @@
 // [Metrics.Backend] records the following metrics. The store label is the backend's name, such as
 // redis.
 //
-//	pawl_store_pauses_total{store}        pauses of Redis after a restart or failover
-//	pawl_store_up{store}                  1 if the store served the last request, else 0
-//	pawl_store_request_seconds{store,op}  how long requests took
+//	pawl_store_pauses_total{store}          pauses of Redis after a restart or failover
+//	pawl_store_paused_seconds_total{store}  how long they are known to last
+//	pawl_store_up{store}                    1 if the store served the last request, else 0
+//	pawl_store_request_seconds{store,op}    how long requests took
 //
 // The class label groups keys to limit cardinality: see [Options]. Each histogram is exported
 // both as a native and as a classic histogram.
@@ -62,7 +63,7 @@ type Metrics struct {
 	lost, renewed    *prometheus.CounterVec
 	margin, requests *prometheus.HistogramVec
 	up               *prometheus.GaugeVec
-	pauses           *prometheus.CounterVec
+	pauses, paused   *prometheus.CounterVec
 }
 
 // New returns a collector for you to register with Prometheus. Create only one per program.
@@ -94,6 +95,7 @@ func New(opts *Options) *Metrics {
 	m.margin = histogram("pawl_renew_margin_seconds", "How much of the lease was left at a renewal.", "class")
 	m.up = gauge("pawl_store_up", "1 if the store served the last request, else 0.", "store")
 	m.pauses = counter("pawl_store_pauses_total", "Pauses after a restart or failover that delayed an acquire.", "store")
+	m.paused = counter("pawl_store_paused_seconds_total", "How long those pauses are known to last.", "store")
 	m.requests = histogram("pawl_store_request_seconds", "How long requests to the store took.", "store", "op")
 	return m
 }
@@ -144,6 +146,7 @@ func (m *Metrics) Backend(b driver.Backend) driver.Backend {
 	store := b.Traits().Name
 	if b.Traits().Pace > 0 { // Prometheus sees no increase if a series first appears with the value 1
 		m.pauses.WithLabelValues(store)
+		m.paused.WithLabelValues(store)
 	}
 	return measure.Backend(b, func(op string, took time.Duration, served bool) {
 		up := 0.0
@@ -152,7 +155,12 @@ func (m *Metrics) Backend(b driver.Backend) driver.Backend {
 		}
 		m.up.WithLabelValues(store).Set(up)
 		m.requests.WithLabelValues(store, op).Observe(took.Seconds())
-	}, func() { m.pauses.WithLabelValues(store).Inc() })
+	}, func(isNew bool, more time.Duration) {
+		if isNew {
+			m.pauses.WithLabelValues(store).Inc()
+		}
+		m.paused.WithLabelValues(store).Add(more.Seconds())
+	})
 }
 
 // Observer returns the observer to set in [pawl.Options]. If next is not nil, every event is also

@@ -153,7 +153,7 @@ func TestMetricsAddUpAcrossGunicornWorkers(t *testing.T) {
 }
 
 func metricsSample(t *testing.T, lang string) string {
-	return change(t, blocks(t, "guides/metrics.md", lang, "import")[0], documented, startOnRedis(t))
+	return metricsSampleAt(t, lang, startOnRedis(t))
 }
 
 // besidePromClient compiles TypeScript in a project that has prom-client, and returns the command that runs it.

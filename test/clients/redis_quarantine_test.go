@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -56,6 +57,30 @@ func TestAPauseSaysWhyAndForHowLong(t *testing.T) {
 		if !strings.Contains(text, "in quarantine for ") || !strings.Contains(text, "has lost writes") {
 			s.Errorf("got %q, want the pause and its reason", text)
 		}
+		s.wantNoLock()
+	})
+}
+
+// The waiter's record is set to that of one that was woken long ago, which the next acquire would remove.
+func TestAWaiterKeepsItsPlaceThroughAPause(t *testing.T) {
+	eachRedisClient(t, func(s redisScene) {
+		const claims = "pawl.claims:{lock:k}"
+		s.redis.Do("SET", "lock:k", "somebody")
+		s.start().ask("k", "ttl", long)
+		polltest.Until(s.T, "the waiter is queued", func() bool { return s.exists(claims) })
+		s.redis.Pause(time.Hour)
+		s.redis.Do("SAVE")
+		s.redis.Kill()
+		s.redis.Start()
+
+		const record = `local id = redis.call('ZRANGE', 'pawl.line:{lock:k}', 0, 0)[1]
+			local record = redis.call('HGET', KEYS[1], id) `
+		s.redis.Do("EVAL", record+`redis.call('HSET', KEYS[1], id, (string.gsub(record, '^%a (%d+ %d+) %d+', 'c %1 1')))`, 1, claims)
+		s.redis.Do("DEL", "lock:k")
+		polltest.Until(s.T, "the place is renewed", func() bool {
+			fields := strings.Fields(s.redis.Do("EVAL", record+"return record", 1, claims).(string))
+			return fields[0] == "w" && fields[3] != "1"
+		})
 		s.wantNoLock()
 	})
 }

@@ -2,6 +2,8 @@
 import { LockHeldError } from "./errors.js";
 import { checkOptions } from "./options.js";
 import { workingFor } from "./protocol.js";
+import { storeWatches } from "./store-metrics.js";
+import { type StoreWatcher, WATCH_STORE } from "./store-watch.js";
 import type { Observer } from "./types.js";
 
 const BUCKETS = [0.001, 0.005, 0.025, 0.1, 0.5, 1, 2.5, 5, 7.5, 10, 20, 30, 60, 300, 1800, 7200];
@@ -24,7 +26,7 @@ interface MetricOptions {
 interface PromClient {
   register: { registerMetric(metric: never): void };
   Counter: new (options: MetricOptions) => { inc(labels: Labels, value: number): void };
-  Gauge: new (options: MetricOptions) => { inc(labels: Labels, value: number): void };
+  Gauge: new (options: MetricOptions) => { inc(labels: Labels, value: number): void; set(labels: Labels, value: number): void };
   Histogram: new (options: MetricOptions & { buckets: number[] }) => {
     observe(labels: Labels, value: number): void;
     zero(labels: Labels): void;
@@ -72,6 +74,15 @@ export function prometheusObserver(promClient: PromClient, options: PrometheusOp
   const renewals = new Counter(metric("pawl_renew_total", "Renewals of locks.", ["result"]));
   const margin = histogram("pawl_renew_margin_seconds", "How much of the lease was left at a renewal.");
 
+  const watcher: StoreWatcher = {
+    [WATCH_STORE]: storeWatches({
+      up: new Gauge(metric("pawl_store_up", "1 if the store served the last request, else 0.", ["store"])),
+      requests: new Histogram({ ...metric("pawl_store_request_seconds", "How long requests to the store took.", ["store", "op"]), buckets: BUCKETS }),
+      pauses: new Counter(metric("pawl_store_pauses_total", "Pauses after a restart or failover that delayed an acquire.", ["store"])),
+      paused: new Counter(metric("pawl_store_paused_seconds_total", "How long those pauses are known to last.", ["store"])),
+    }),
+  };
+
   // Each series starts at 0, because Prometheus sees no increase from nothing to 1.
   const labelsOf = limitClasses(classify, (labels) => {
     for (const result of RESULTS) acquires.inc({ ...labels, result }, 0);
@@ -87,6 +98,7 @@ export function prometheusObserver(promClient: PromClient, options: PrometheusOp
     if (result !== "busy") wait.observe(labels, waitedMs / 1000); // A non-blocking acquire has not waited.
   };
   return {
+    ...watcher,
     acquiring: (key) => waiting.inc(labelsOf(key), 1),
     acquired: ({ key }, waitedMs) => countAcquire(key, waitedMs, "acquired"),
     notAcquired(key, waitedMs, result, error) {

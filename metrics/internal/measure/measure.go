@@ -11,7 +11,6 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
-	"github.com/pawlock/pawl/internal/retry"
 )
 
 // maxClasses limits the number of key classes, including the class "other", because each class adds
@@ -177,38 +176,27 @@ func JoinObservers(first pawl.Observer, next *pawl.Observer) *pawl.Observer {
 // Wait and List are not measured. Wait takes as long as someone else holds the lock, and List as long
 // as its caller reads the results.
 //
-// It calls paused once for each pause of the store that delays an acquire.
-func Backend(b driver.Backend, done func(op string, took time.Duration, served bool), paused func()) driver.Backend {
+// It calls paused for each acquire that a pause refuses. isNew is true once for each pause, and the values
+// of more add up to how long the pauses are known to last.
+func Backend(b driver.Backend, done func(op string, took time.Duration, served bool), paused func(isNew bool, more time.Duration)) driver.Backend {
 	return &backend{Backend: b, done: done, paused: paused}
 }
 
 type backend struct {
 	driver.Backend // the methods that are not measured go directly to this backend
 	done           func(op string, took time.Duration, served bool)
-	paused         func()
-
-	mu        sync.Mutex
-	pauseEnds time.Time // guarded by mu: when the last pause ends, at the latest
+	paused         func(isNew bool, more time.Duration)
+	pauses         pauses
 }
 
 func (b *backend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
 	began := time.Now()
 	grant, err := b.Backend.Acquire(ctx, c)
 	b.answered("acquire", began, err)
-	if left := retry.PauseLeft(err); left > 0 && b.beginsPause(began, left) {
-		b.paused()
+	if pause, ok := errors.AsType[*driver.Pause](err); ok {
+		b.paused(b.pauses.note(began, pause))
 	}
 	return grant, err
-}
-
-// beginsPause reports whether the pause that has refused a request is a new one. A grace that turns into
-// a full pause counts once.
-func (b *backend) beginsPause(sent time.Time, left time.Duration) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	isNew := sent.Sub(b.pauseEnds) > time.Second
-	b.pauseEnds = time.Now().Add(left)
-	return isNew
 }
 
 func (b *backend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {

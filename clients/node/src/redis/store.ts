@@ -2,8 +2,9 @@
 // server: see serve/waiter.go, serve/lease.go and serve/hold.go.
 import { stopwatch } from "../clock.js";
 import { PawlError } from "../errors.js";
+import { defaultPause, pauseOf } from "../pause.js";
 import { isOverrun, periodAfterGrant } from "../period.js";
-import { heldError, pausedFor } from "../protocol.js";
+import { heldError } from "../protocol.js";
 import type { Answers, Call, Grant, Requests, Store } from "../store.js";
 import { now, sleep } from "../timers.js";
 import { AT_ONCE_WITHOUT_SOCKETS, Queues } from "../turns.js";
@@ -88,7 +89,11 @@ export class RedisStore implements Store {
         try {
           held = await (this.#roll?.acquire(request, claim, attempt) ?? attempt(ANY_SERVER));
         } catch (error) {
-          const atLeast = pausedFor(error);
+          const pause = pauseOf(error);
+          if (pause) call.contact.watch?.paused({ beganAgoMs: 0, lastsMs: pause.atLeastMs, leftMs: pause.leftMs });
+          request.end = Math.min(now() + attemptTimeout, callEnd);
+          if (pause && queue) await this.#backend.keepPlace(request, claim);
+          const atLeast = defaultPause(error)?.atLeastMs;
           const endsSoon = now() + (atLeast ?? Infinity) + 2 * PAUSE_POLL < Math.min(began + PAUSE_PATIENCE, callEnd);
           if (atLeast === undefined || !(now() < waitEnd || endsSoon)) throw error;
           await sleep(endsSoon ? PAUSE_POLL : Math.min(5 * PAUSE_POLL, waitEnd - now()), { signal: call.signal });

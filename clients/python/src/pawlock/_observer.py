@@ -59,3 +59,8 @@ def reporter_for(observer: Observer | None) -> Reporter | None:
         if inspect.iscoroutinefunction(getattr(observer, name)):
             raise TypeError(f"observer.{name} is async, and would never run: define it with def")
     return Reporter(observer, may_block=observer._never_blocks is not True)  # A mock has any attribute.
+
+
+def store_metrics_of(observer: Observer | None) -> object:
+    """Return the StoreMetrics of a PrometheusObserver, or None."""
+    return getattr(observer, "__dict__", {}).get("_store_metrics")  # A mock has any attribute.

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Generic, NoReturn, TypeVar
 
+from . import _clock
 from ._calls import Call
 from ._errors import PawlError, UnavailableError
 from ._server import Server
@@ -84,7 +85,7 @@ class _Runner(Generic[T]):
     thread completed its latest request.
     """
 
-    __slots__ = ("_call", "_link", "_request", "_server", "_steps")
+    __slots__ = ("_call", "_link", "_request", "_sent", "_server", "_steps")
 
     def __init__(self, operation: Operation[T], link: Link, call: Call[T]) -> None:
         self._server, self._steps, self._link, self._call = operation.server, operation.steps, link, call
@@ -103,6 +104,7 @@ class _Runner(Generic[T]):
 
     def _send(self, request: Request, exchange: Exchange) -> None:
         link, abort = self._link, request.abort
+        self._sent = _clock.now()
         if abort:
             abort.interrupt = lambda: link.cancel(exchange)
         try:
@@ -121,7 +123,7 @@ class _Runner(Generic[T]):
         if request.abort:
             request.abort.interrupt = None
         if response is not None:
-            outcome = self._server.outcome_of(request.op, request.key, response)
+            outcome = self._server.outcome_of(request.op, request.key, self._sent, response)
         request.turn.leave(outcome if isinstance(outcome, UnavailableError) else None)
         self.advance(outcome)
 

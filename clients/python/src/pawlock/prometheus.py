@@ -10,6 +10,7 @@ from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge, Histo
 from ._errors import LockHeldError, LockLostError, PawlError
 from ._lease import Lease
 from ._observer import Observer
+from ._store_metrics import StoreMetrics
 
 __all__ = ["PrometheusObserver"]
 
@@ -85,6 +86,7 @@ class PrometheusObserver(Observer):
         )
         self._renewals = counter("pawl_renew_total", "Renewals of locks.", "result")
         self._margin = histogram("pawl_renew_margin_seconds", "How much of the lease was left at a renewal.")
+        self._store_metrics = StoreMetrics(registry, _BUCKETS)
 
     def acquiring(self, key: str) -> None:
         self._class_of(key).waiting.inc()

@@ -3,6 +3,7 @@ package forpid
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
@@ -30,7 +31,7 @@ func TestALockIsForgottenOnlyInAPauseAndWithItsToken(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	paused := []string{"in quarantine"}
+	paused := []driver.Pause{{Left: time.Second}}
 	for _, test := range []struct {
 		name  string
 		state driver.State

@@ -1,21 +1,12 @@
 import { UnavailableError } from "../../errors.js";
-import { paused, unavailable } from "../../protocol.js";
+import { describePause, paused } from "../../pause.js";
+import { unavailable } from "../../protocol.js";
 import { now } from "../../timers.js";
 import { describe, type Request, Timeout } from "../request.js";
 import type { Pause } from "./member.js";
 
 /** The error replies that may concern only one slot, or one shard behind a proxy. */
 const ONE_SHARD = /: (ERR|ASK|TRYAGAIN|Too many Cluster redirections)\b/;
-
-const ADVICE = " (wait longer; tests may set noQuarantine)";
-const REASONS: Record<string, string> = {
-  explicit: "it is new, or was restarted, promoted or flushed",
-  grace: `it is new, was restarted or failed over, and gives holders time to report lost leases${ADVICE}`,
-  absent: `it was restarted or failed over, and waits until an earlier client is back or its leases have expired${ADVICE}`,
-  lost: "it has lost writes in a restart or failover, and waits until all earlier leases have expired",
-  snapshot: `it was restarted from a snapshot that may lack locks, and waits until all earlier leases have expired${ADVICE}`,
-  partition: "it has replaced a master that may have been cut off, and waits until all its leases have expired",
-};
 
 /** The master id has rejected the client's tickets. */
 export class UnknownMaster extends Error {
@@ -40,7 +31,6 @@ export function notSent(request: Request, error: unknown): unknown {
 
 export function pauseError(request: Request, { earliest, latest, why }: Pause): UnavailableError {
   request.call.contact.reached = true;
-  const leftMs = Math.max(Math.round(latest - now()), 1);
-  const error = unavailable(`${describe(request)}: Redis is in quarantine for ${leftMs} ms more, because ${REASONS[why] ?? why}`, false);
-  return why === "explicit" ? error : paused(error, Math.max(earliest - now(), 0));
+  const pause = { leftMs: Math.max(latest - now(), 1), atLeastMs: Math.max(earliest - now(), 0), reason: why };
+  return paused(unavailable(`${describe(request)}: Redis is ${describePause(pause)}`, false), pause);
 }

@@ -1,0 +1,48 @@
+// Tells prometheusObserver how the store responds. Other clients have no StoreWatch.
+import { LockHeldError, UnavailableError } from "./errors.js";
+import { GoneError, isDenial } from "./protocol.js";
+import { now } from "./timers.js";
+
+/** A pause of Redis that has delayed a request. */
+export interface PauseSeen {
+  beganAgoMs: number;
+  /** As far as is known, from its beginning. */
+  lastsMs: number;
+  /** At most; 0 if it is over. */
+  leftMs: number;
+}
+
+export interface StoreWatch {
+  answered(op: string, tookMs: number | undefined, served: boolean): void;
+  paused(pause: PauseSeen): void;
+}
+
+/** The observer's method that returns the watch of a store. A symbol, so that a copy of the observer has it too. */
+export const WATCH_STORE = Symbol.for("pawlock.watchStore");
+
+export interface StoreWatcher {
+  [WATCH_STORE]?: (store: string) => StoreWatch;
+}
+
+/** Returns the observer's watch for the store with this name, if it has one. */
+export function watchOf(observer: object | undefined, storeName: string): StoreWatch | undefined {
+  if (!observer || !Object.hasOwn(observer, WATCH_STORE)) return undefined; // A Proxy has any method.
+  const scheme = storeName.replace(/^the store |(:\/\/| at ).*/g, "").toLowerCase();
+  return (observer as StoreWatcher)[WATCH_STORE]?.(scheme);
+}
+
+/** Reports how a request ends. One that its caller has cancelled says nothing about the store. */
+export async function watched<T>(watch: StoreWatch, op: string, request: Promise<T>, isCancelled: () => boolean): Promise<T> {
+  const sent = now();
+  try {
+    const answer = await request;
+    watch.answered(op, Math.max(now() - sent - ((answer as { waited_ms?: number }).waited_ms ?? 0), 0), true);
+    return answer;
+  } catch (error) {
+    if (isCancelled()) throw error;
+    if (error instanceof LockHeldError) watch.answered(op, undefined, true); // It may have waited for the holder.
+    else if (error instanceof GoneError) watch.answered(op, now() - sent, true);
+    else if (error instanceof UnavailableError || isDenial(error)) watch.answered(op, now() - sent, false);
+    throw error;
+  }
+}
