@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -44,7 +45,9 @@ func TestAForcedReleaseStopsTheScriptAndItsStep(t *testing.T) {
 func TestTheLossIsReportedToAFileOrSocket(t *testing.T) {
 	t.Parallel()
 	// The script writes more than pawl, so it would overwrite a line that pawl has only appended.
-	const script = `cd "$1"; trap 'printf "%0500d\n" 0 >&2; exit' TERM; pawl acquire -q k --ttl 12 --for-pid $$ || exit; touch ready; sleep 600 & wait`
+	// It also redirects its standard error for a while.
+	const script = `cd "$1"; trap 'printf "%0500d\n" 0 >&2; exit' TERM; pawl acquire -q k --ttl 12 --for-pid $$ || exit
+		{ sleep 1.5; } 2>/dev/null; touch ready; sleep 600 & wait`
 	for name, open := range map[string]func(*testing.T) (write, read *os.File){
 		"file": func(t *testing.T) (write, read *os.File) {
 			write, err := os.Create(filepath.Join(t.TempDir(), "log"))
@@ -56,13 +59,7 @@ func TestTheLossIsReportedToAFileOrSocket(t *testing.T) {
 			}
 			return write, read
 		},
-		"socket": func(t *testing.T) (write, read *os.File) {
-			ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return os.NewFile(uintptr(ends[0]), "write"), os.NewFile(uintptr(ends[1]), "read")
-		},
+		"socket": socketPair,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -80,6 +77,43 @@ func TestTheLossIsReportedToAFileOrSocket(t *testing.T) {
 				t.Errorf("got %q and %v, want the loss", said, err)
 			}
 		})
+	}
+}
+
+func socketPair(t *testing.T) (write, read *os.File) {
+	t.Helper()
+	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return os.NewFile(uintptr(ends[0]), "write"), os.NewFile(uintptr(ends[1]), "read")
+}
+
+func TestAScriptThatDetachesFromASocketDoesNotHoldUpItsReader(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	write, read := socketPair(t)
+	defer read.Close()
+	const script = `exec 2>&3 3>&-; cd "$1"; pawl acquire -q k --for-pid $$ || exit
+		exec 2>log; touch ready; until [ -e stop ]; do sleep 0.1; done`
+	cmd := exec.Command("bash", "-c", script, "bash", dir)
+	cmd.ExtraFiles = []*os.File{write}
+	run := startCommand(t, fileURL(t), cmd)
+	write.Close()
+	awaitFile(t, dir, "ready")
+
+	var ended atomic.Bool
+	go func() {
+		_, _ = io.ReadAll(read)
+		ended.Store(true)
+	}()
+	polltest.Until(t, "the end of the socket, while the script runs", ended.Load)
+
+	if err := os.WriteFile(filepath.Join(dir, "stop"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if ws := run.wait(); ws != 0 {
+		t.Errorf("got wait status %#x, want a script that has run to its end", ws)
 	}
 }
 

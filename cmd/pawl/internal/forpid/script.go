@@ -40,6 +40,7 @@ func (w *watchedScript) stopGrace() time.Duration { return min(5*time.Second, w.
 
 // awaitEnd returns when the script has exited, and its processes no longer need the lock.
 func (w *watchedScript) awaitEnd() {
+	go w.CloseAfterScript(w.stderr)
 	w.Wait()
 	_ = w.stderr.Close() // its reader may wait for the end
 	exited := time.Now()

@@ -5,6 +5,7 @@ package proc
 import (
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -94,6 +95,42 @@ func (s *Script) MustShareStderr(f *os.File) bool {
 	}
 	scripts, err := os.Stat(descriptorDirectory(s.pid) + "2")
 	return err == nil && os.SameFile(own, scripts)
+}
+
+// closePoll is how often CloseAfterScript looks at the script's descriptors.
+const closePoll = 250 * time.Millisecond
+
+// CloseAfterScript closes f, if it is a socket, once the script no longer has it open. A script that
+// detaches with exec >log 2>&1 has a parent that waits for the end of that socket, as Node's execSync does.
+func (s *Script) CloseAfterScript(f *os.File) {
+	socket, err := f.Stat()
+	if err != nil || socket.Mode()&os.ModeSocket == 0 {
+		return
+	}
+
+	// A shell moves its standard error to another descriptor while it redirects one command, and a
+	// single look can miss both.
+	for misses := 0; misses < 3; {
+		time.Sleep(closePoll)
+		misses++
+		if s.hasOpen(socket) {
+			misses = 0
+		}
+	}
+	_ = f.Close()
+}
+
+// hasOpen reports whether any descriptor of the script refers to file.
+func (s *Script) hasOpen(file os.FileInfo) bool {
+	refers := func(descriptor string) bool {
+		info, err := os.Stat(descriptorDirectory(s.pid) + descriptor)
+		return err == nil && os.SameFile(file, info)
+	}
+	if refers("2") {
+		return true // without listing a server's many descriptors
+	}
+	descriptors, _ := os.ReadDir(descriptorDirectory(s.pid))
+	return slices.ContainsFunc(descriptors, func(d os.DirEntry) bool { return refers(d.Name()) })
 }
 
 // tellTimeout is how long a stalled reader can delay Tell.
