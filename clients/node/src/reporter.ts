@@ -51,6 +51,15 @@ export class Reporter {
     }
   }
 
+  /** Runs a call that updates the observer's metrics of the store. */
+  measure(call: () => void): void {
+    try {
+      call();
+    } catch (error) {
+      this.#warn("storeMetrics", error);
+    }
+  }
+
   /** Runs at the first event, because an observer may get its methods after the client was created. */
   #checkMethods(): void {
     this.#checked = true;

@@ -1,6 +1,7 @@
 // Tells prometheusObserver how the store responds. Other clients have no StoreWatch.
 import { LockHeldError, UnavailableError } from "./errors.js";
 import { GoneError, isDenial } from "./protocol.js";
+import type { Reporter } from "./reporter.js";
 import { now } from "./timers.js";
 
 /** A pause of Redis that has delayed a request. */
@@ -24,11 +25,20 @@ export interface StoreWatcher {
   [WATCH_STORE]?: (store: string) => StoreWatch;
 }
 
-/** Returns the observer's watch for the store with this name, if it has one. */
-export function watchOf(observer: object | undefined, storeName: string): StoreWatch | undefined {
-  if (!observer || !Object.hasOwn(observer, WATCH_STORE)) return undefined; // A Proxy has any method.
-  const scheme = storeName.replace(/^the store |(:\/\/| at ).*/g, "").toLowerCase();
-  return (observer as StoreWatcher)[WATCH_STORE]?.(scheme);
+/** Returns the observer's watch for the store with this name, if it has one. Its errors fail no request. */
+export function watchOf(observer: object | undefined, reporter: Reporter | undefined, storeName: string): StoreWatch | undefined {
+  if (!observer || !reporter || !Object.hasOwn(observer, WATCH_STORE)) return undefined; // A Proxy has any method.
+  const watch = (observer as StoreWatcher)[WATCH_STORE]?.(labelOf(storeName));
+  return watch && {
+    answered: (op, tookMs, served) => reporter.measure(() => watch.answered(op, tookMs, served)),
+    paused: (pause) => reporter.measure(() => watch.paused(pause)),
+  };
+}
+
+/** Returns the scheme of the URL that has, or would have, a store with this name. */
+function labelOf(storeName: string): string {
+  if (storeName === "the MemoryClient") return "mem";
+  return storeName.replace(/^the store |(:\/\/| at ).*/g, "").toLowerCase();
 }
 
 /** Reports how a request ends. One that its caller has cancelled says nothing about the store. */

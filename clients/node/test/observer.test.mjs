@@ -1,6 +1,7 @@
 // The events that an observer receives, on a virtual clock. test/clients tests the observer for Prometheus.
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
+import process from "node:process";
 import { test } from "node:test";
 
 import { Client, MemoryClient, prometheusObserver } from "pawlock";
@@ -140,6 +141,27 @@ test("a MemoryClient does not report its rival", async () => {
   await client.lose("k");
   await client.close();
   assert.deepEqual(lost, [["k", "forced"]]);
+});
+
+test("a metric of the store that throws fails no lock", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const stores = new Set();
+  class Metric {
+    inc() {}
+    observe() {}
+    zero() {}
+    set({ store }) {
+      stores.add(store);
+      throw new Error("a broken gauge");
+    }
+  }
+  const observer = prometheusObserver({ register: { registerMetric() {} }, Counter: Metric, Gauge: Metric, Histogram: Metric });
+  const client = new MemoryClient({ observer });
+  assert.equal(await client.mutex("k").run(() => "done"), "done");
+  await client.close();
+  assert.deepEqual([...stores], ["mem"]);
+  assert.equal(warn.mock.callCount(), 1);
+  assert.match(warn.mock.calls[0].arguments[0], /a broken gauge/);
 });
 
 test("invalid observers", () => {
