@@ -45,12 +45,30 @@ type preparingConn struct {
 func (c *preparingConn) QueryContext(ctx context.Context, query string, args []sqldriver.NamedValue) (sqldriver.Rows, error) {
 	c.queries++
 	if c.queries == prepareAfter {
-		c.prepares = isDirect(ctx, c.Conn())
+		c.prepares = startPreparing(ctx, c.Conn())
 	}
 	if c.prepares {
 		args = slices.Concat([]sqldriver.NamedValue{{Value: pgx.QueryExecModeCacheStatement}}, args)
 	}
 	return c.pgxConn.QueryContext(ctx, query, args)
+}
+
+// The server keeps the plan of a prepared statement until it next analyzes the table. A plan from the
+// time when pawl_lock had a few rows would read the whole table for each lock, however much that has
+// grown. alwaysUseIndexes prevents such plans. It also turns JIT off, where that exists, because a
+// query that has no index then looks expensive enough to compile.
+const alwaysUseIndexes = `SELECT set_config(name, 'off', false) FROM pg_settings WHERE name IN ('enable_seqscan', 'jit')`
+
+// startPreparing readies conn for prepared statements, and reports whether it can use them.
+func startPreparing(ctx context.Context, conn *pgx.Conn) bool {
+	if conn.Config().StatementCacheCapacity <= 0 { // the URL has turned them off
+		return false
+	}
+	if !isDirect(ctx, conn) {
+		return false
+	}
+	_, err := conn.Exec(ctx, alwaysUseIndexes)
+	return err == nil
 }
 
 // isDirect reports whether conn is known to reach the server without a pooler. A pooler gives its
