@@ -75,7 +75,7 @@ func transcript(s redisScene, options []any) (lines []string, slow bool) {
 			continue
 		}
 		line := strings.Join(append([]string{c.name, c.sum}, c.words[2:]...), " | ")
-		if strings.Contains(line, "pawl-resumed/") { // A marker is a plain mutex, whose key follows a random ID.
+		if strings.Contains(line, "pawl-resumed/") { // A resume lock is a plain mutex, whose key follows a random ID.
 			continue
 		}
 		if c.is("inspect.lua") && jobKey.MatchString(line) { // Unlike pawl serve, Node knows the age of a job that it has acquired.

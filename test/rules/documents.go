@@ -14,11 +14,12 @@ func documentsNameTests(r *repository, report func(string, int, string)) {
 	for _, names := range r.tests() {
 		funcs = append(funcs, names...)
 	}
-	named := regexp.MustCompile(`(func |unittest\.)?\b(?:Test|Benchmark|Fuzz)[A-Z]\w*`)
+	named := regexp.MustCompile(`(func )?\b(?:Test|Benchmark|Fuzz)[A-Z]\w*`)
 	for doc, text := range r.docs {
 		for i, line := range strings.Split(text, "\n") {
 			for _, m := range named.FindAllStringSubmatch(line, -1) {
-				if m[1] == "" && !slices.ContainsFunc(funcs, func(name string) bool { return strings.HasPrefix(name, m[0]) }) {
+				isOurs := m[1] == "" && m[0] != "TestCase" // that is Python's
+				if isOurs && !slices.ContainsFunc(funcs, func(name string) bool { return strings.HasPrefix(name, m[0]) }) {
 					report(doc, i+1, "names the test "+m[0]+", which does not exist")
 				}
 			}

@@ -12,7 +12,7 @@ from stage import GRANT, HUNG, Stage, eventually
 from pawlock import LockHeldError, LockLostError, MemoryClient, UnavailableError
 
 HANDLE = "pawl1." + base64.urlsafe_b64encode(b'{"k":"k","f":7,"w":1,"c":1}').decode()
-MARKER_KEY = "pawl-resumed/3c779931111cefffc0b69a9194f79dd8"  # as in Go's TestTheKeyOfAMarker
+RESUME_KEY = "pawl-resumed/3c779931111cefffc0b69a9194f79dd8"  # as in Go's TestTheKeyOfAResumeLock
 FIELDS = {"k": "k", "f": 7, "w": 1, "c": 1, "i": f"web/{'0' * 32}.1", "t": 30 * 10**9}
 FULL_HANDLE = "pawl1." + base64.urlsafe_b64encode(json.dumps(FIELDS).encode()).decode().rstrip("=")
 MARKER = GRANT["handle"]
@@ -42,7 +42,7 @@ class Handles(Stage):
         self.assertEqual(self.sent["release"], [])
 
 
-class Marker(Stage):
+class ResumeLock(Stage):
     def setUp(self):
         super().setUp()
         self.answers["renew"] = lambda _: (200, GRANT)
@@ -54,37 +54,37 @@ class Marker(Stage):
         with self.client.resume(FULL_HANDLE) as lease:
             lease.renew()
         self.assertEqual(
-            [(body["key"], body["ttl_ms"]) for body in self.sent["acquire"]], [(MARKER_KEY, 30_000)]
+            [(body["key"], body["ttl_ms"]) for body in self.sent["acquire"]], [(RESUME_KEY, 30_000)]
         )
         self.assertEqual(self.handles("renew"), [MARKER, FULL_HANDLE] * 2)
         self.assertEqual(self.handles("release"), [FULL_HANDLE, MARKER])
 
-    def test_a_held_marker_leaves_the_lock_alone(self):
+    def test_a_held_resume_lock_leaves_the_lock_alone(self):
         self.script("acquire", (0, 423, {}))
         self.assertRaisesRegex(
             LockHeldError, "'k': the handle is already resumed", self.client.resume, FULL_HANDLE
         )
         self.assertEqual(self.sent["renew"] + self.sent["release"] + self.sent["withdraw"], [])
 
-    def test_a_denied_marker_is_done_without(self):
+    def test_a_denied_resume_lock_is_done_without(self):
         denied = {"code": "denied", "error": "the store redis does not permit it to this server"}
         for status, answer in (403, {}), (400, {}), (502, denied):
             self.script("acquire", (0, status, answer))
             self.client.resume(FULL_HANDLE).release()
         self.assertEqual(self.handles("renew") + self.handles("release"), [FULL_HANDLE] * 6)
 
-    def test_an_outage_fails_the_resume_and_withdraws_the_marker(self):
+    def test_an_outage_fails_the_resume_and_withdraws_the_resume_lock(self):
         self.script("acquire", (1, 503, {}), (5, 503, {}))
         self.assertRaises(UnavailableError, self.client.resume, FULL_HANDLE)
         self.assertEqual(len({body["id"] for body in self.sent["acquire"] + self.sent["withdraw"]}), 1)
         self.assertEqual((len(self.sent["withdraw"]), self.sent["renew"]), (1, []))
 
-    def test_a_lost_marker_ends_the_lease(self):
+    def test_a_lost_resume_lock_ends_the_lease(self):
         lease = self.client.resume(FULL_HANDLE)
         self.script("renew", (0, 410, {"reason": "forced"}))
-        self.assertRaisesRegex(LockLostError, "'k' is lost, because the marker", lease.renew)
+        self.assertRaisesRegex(LockLostError, "'k' is lost, because the resume lock", lease.renew)
 
-    def test_the_lease_does_not_outlast_its_marker(self):
+    def test_the_lease_does_not_outlast_its_resume_lock(self):
         self.script("renew", (0, 200, {"left_ms": 10_000}))
         lease = self.client.resume(FULL_HANDLE, auto_renew=False)
         self.now = 9
@@ -104,7 +104,7 @@ class Marker(Stage):
         self.client.close()
         self.assertEqual(self.handles("release"), [FULL_HANDLE, MARKER])
 
-    async def test_a_cancelled_resume_releases_only_the_marker(self):
+    async def test_a_cancelled_resume_releases_only_the_resume_lock(self):
         go = threading.Event()
         self.answers["renew"] = lambda _: go.wait(HUNG) and (200, GRANT)
         task = asyncio.create_task(self.client.resume_async(FULL_HANDLE))
@@ -125,7 +125,7 @@ class Pause(Stage):
         self.answers["lock"] = lambda _: (200, {"holders": []})
 
     def pause(self, tries):
-        """Refuse the marker that often, with 10 s for each try."""
+        """Refuse the resume lock that often, with 10 s for each try."""
         self.script("acquire", *[(10, 503, PAUSED)] * tries)
 
     def renewed(self):
@@ -146,7 +146,7 @@ class Pause(Stage):
         self.assertRaisesRegex(UnavailableError, "in quarantine", self.client.resume, FULL_HANDLE)
         self.assertEqual((self.now, len(self.sent["withdraw"])), (140, 1))
 
-    def test_the_lock_is_renewed_only_if_its_marker_is_known_to_be_free(self):
+    def test_the_lock_is_renewed_only_if_its_resume_lock_is_known_to_be_free(self):
         for answer in (200, {"holders": [{"holder": "first"}]}), (503, {}):
             self.answers["lock"] = lambda _, answer=answer: answer
             self.script("acquire", (10, 503, PAUSED), (0, 423, {}))
@@ -183,5 +183,5 @@ class ResumedTwice(unittest.IsolatedAsyncioTestCase):
             second = client.resume(first.detach())
             async with await client.resume_async(await second.detach_async()):
                 self.assertRaises(LockHeldError, client.resume, handle)
-            for _ in range(2):  # The failure leaves no marker.
+            for _ in range(2):  # The failure leaves no resume lock.
                 self.assertRaises(LockLostError, client.resume, handle)

@@ -164,7 +164,7 @@ func (p *play) detach(h *hold) (handle string) {
 	return handle
 }
 
-// resume resumes handle, and stores the new lease in h. Like the CLI it takes no marker, so that every
+// resume resumes handle, and stores the new lease in h. Like the CLI it takes no resume lock, so that every
 // fault hits the claim that travels.
 func (p *play) resume(h *hold, handle string) {
 	p.keep(h, "resumes", func(ctx context.Context) (err error) {

@@ -27,13 +27,13 @@ class Detach(Release):
         """
         self.check()
         handle = self._finish_detach(await _tasks.ask(self._renew_to_detach))
-        if self._marker:
-            await _tasks.clean_up(self._release_marker, hurry=False)
+        if self._resume_lock:
+            await _tasks.clean_up(self._release_resume_lock, hurry=False)
         return handle
 
     def _hand_over(self, failure: PawlError | None) -> str:
         handle = self._finish_detach(failure)
-        self._release_marker()
+        self._release_resume_lock()
         return handle
 
     def _finish_detach(self, failure: PawlError | None) -> str:

@@ -132,7 +132,7 @@ class Release(Renewal):
 
         # Only that first request needs no thread. If it has failed, _release blocks while it retries.
         is_confirmed = isinstance(outcome, dict)
-        may_block = observer_may_block or not is_confirmed or self._marker is not None
+        may_block = observer_may_block or not is_confirmed or self._resume_lock is not None
         return Finish(partial(self._release, began, outcome), may_block)
 
     def _release(self, began: float, first_try: Outcome) -> None:
@@ -147,12 +147,12 @@ class Release(Renewal):
                 with suppress(PawlError):
                     with suppress(GoneError):
                         self._send_release(1)
-                    self._release_marker()
+                    self._release_resume_lock()
             else:
                 if not isinstance(first_try, dict):
                     failure = self._release_with_retries(began, first_try)
                 if not failure:
-                    self._release_marker()
+                    self._release_resume_lock()
         except BaseException as interrupt:
             # A signal handler has raised, perhaps before the request was sent. Nothing else would release
             # this lease, not even Client.close.
@@ -221,10 +221,10 @@ class Release(Renewal):
             return LAST_TIMEOUT
         return min(max(self._usable_ttl / 3, 1), RELEASE_TIMEOUT)
 
-    def _release_marker(self) -> None:
+    def _release_resume_lock(self) -> None:
         """Let another process resume the handle. Call it only when no release is in flight."""
-        if self._marker:
-            self._marker.release()
+        if self._resume_lock:
+            self._resume_lock.release()
 
     def _report_release(self, failure: BaseException | None) -> None:
         if self._events:
@@ -284,7 +284,7 @@ class Release(Renewal):
             if self in self._keeper.releasing:  # Otherwise another thread has finished the release.
                 self._warn_of_failed_release(error)
         else:
-            self._release_marker()
+            self._release_resume_lock()
             self._keeper.releasing.discard(self)
 
     def _is_overtaken_by_close(self) -> bool:

@@ -8,7 +8,7 @@ from typing import Any
 
 from . import _clock, _native
 from ._errors import PawlError
-from ._marker import Marker
+from ._resume_lock import ResumeLock
 from ._server import GoneError, Server
 from ._term import Term, usable
 from ._values import Notice, notice_of
@@ -25,7 +25,7 @@ def _pace(answer: dict[str, Any]) -> float:
 class Renewal(Term):
     """The part of a Lease that extends its deadline."""
 
-    __slots__ = ("_marker", "_renewal_at", "_usable_ttl")
+    __slots__ = ("_renewal_at", "_resume_lock", "_usable_ttl")
 
     noticed: threading.Event
     """Set when a renewal delivers a release request. The lease stays valid: you decide when to release."""
@@ -33,14 +33,14 @@ class Renewal(Term):
     """The latest release request, with its sender and reason, or None."""
 
     def _init_renewal(
-        self, server: Server, grant: dict[str, Any], auto_renew: bool, marker: Marker | None
+        self, server: Server, grant: dict[str, Any], auto_renew: bool, resume_lock: ResumeLock | None
     ) -> None:
         self.noticed = _native.Event()
         self.notice = None
 
         self._server = server
         self._handle = grant["handle"]
-        self._marker = marker
+        self._resume_lock = resume_lock
         self._auto_renew = auto_renew
         self._usable_ttl = _pace(grant)
         self._renewal_error = ""  # the error of the last renewal, if it failed
@@ -97,7 +97,8 @@ class Renewal(Term):
         )
         sent = _clock.now()
         try:
-            answer = self._marker.renew_before(send, timeout, native) if self._marker else send(timeout)
+            resume_lock = self._resume_lock
+            answer = resume_lock.renew_before(send, timeout, native) if resume_lock else send(timeout)
         except PawlError as error:
             self._note_failed_renewal(error, native)
             return error

@@ -16,33 +16,33 @@ import (
 )
 
 // Two processes that resume one handle send the same claim ID, so the store can't tell them apart.
-// Resume therefore first acquires a marker: an ordinary mutex, whose key is derived from the claim. The
+// Resume therefore first acquires a resume lock: an ordinary mutex, whose key is derived from the claim. The
 // Python and Node packages use the same key.
 //
-// The marker is released only when this process can no longer affect the claim. If the claim's release
-// may still be in flight, the marker is left to expire, or that release could end the lease of the next
+// The resume lock is released only when this process can no longer affect the claim. If the claim's release
+// may still be in flight, the resume lock is left to expire, or that release could end the lease of the next
 // process that resumes the handle.
 
-// markerKey returns the key of the marker for h. It is a digest, because the claim ID is a secret, and
+// resumeLockKey returns the key of the resume lock for h. It is a digest, because the claim ID is a secret, and
 // because h.Key may already be as long as the store allows.
-func markerKey(h handle.Handle) string {
+func resumeLockKey(h handle.Handle) string {
 	sum := sha256.Sum256([]byte(h.ID + "\n" + h.Key))
 	return "pawl-resumed/" + hex.EncodeToString(sum[:16])
 }
 
-// acquireMarker makes one attempt to acquire the marker for h. It returns nil and no error if the store
-// will never grant the marker.
-func (c *Client) acquireMarker(ctx context.Context, h handle.Handle) (*Lease, error) {
-	own := &Client{shared: c.shared, holdsMarkers: true}
+// acquireResumeLock makes one attempt to acquire the resume lock for h. It returns nil and no error if the store
+// will never grant the resume lock.
+func (c *Client) acquireResumeLock(ctx context.Context, h handle.Handle) (*Lease, error) {
+	own := &Client{shared: c.shared, holdsResumeLocks: true}
 	own.opts = Options{TTL: h.TTL, Grace: c.opts.Grace, Drift: c.opts.Drift, Handover: 1, Label: c.opts.Label, Observer: new(Observer)}
-	marker, err := own.Mutex(markerKey(h)).TryAcquire(ctx)
+	resumeLock, err := own.Mutex(resumeLockKey(h)).TryAcquire(ctx)
 	if failed, ok := errors.AsType[*Error](err); ok {
 		err = failed.Err // the caller's error names the key of the handle
 	}
 
 	switch {
 	case err == nil, interrupted(ctx, err):
-		return marker, err
+		return resumeLock, err
 	case retry.Blocked(err):
 		return nil, retry.ErrBlocked
 	case errors.Is(err, ErrHeld):
@@ -53,17 +53,17 @@ func (c *Client) acquireMarker(ctx context.Context, h handle.Handle) (*Lease, er
 	return nil, err
 }
 
-// awaitMarker acquires the marker for h. If the store pauses, it waits as long as a scheduled job would,
+// awaitResumeLock acquires the resume lock for h. If the store pauses, it waits as long as a scheduled job would,
 // and keeps the claim alive.
-func (w *waiter) awaitMarker(h handle.Handle) (*Lease, error) {
+func (w *waiter) awaitResumeLock(h handle.Handle) (*Lease, error) {
 	c := w.lock.client
 	ctx, stop := c.whileOpen(w.ctx)
 	defer stop()
 	for {
-		marker, paused := c.acquireMarker(w.ctx, h)
+		resumeLock, paused := c.acquireResumeLock(w.ctx, h)
 		const patient = true
 		if !retry.OutwaitsPause(paused, c.now().At-w.began, patient) || workers.Why(ctx) != nil {
-			return marker, paused
+			return resumeLock, paused
 		}
 		c.opts.Observer.trouble("acquire", h.Key, paused)
 
@@ -76,14 +76,14 @@ func (w *waiter) awaitMarker(h handle.Handle) (*Lease, error) {
 	}
 }
 
-// renewUnlessResumed renews the claim of h, unless another process has its marker. If that process has
-// died, the claim must expire with the marker, or two processes would write with one token.
+// renewUnlessResumed renews the claim of h, unless another process has its resume lock. If that process has
+// died, the claim must expire with the resume lock, or two processes would write with one token.
 func (w *waiter) renewUnlessResumed(ctx context.Context, h handle.Handle) error {
 	c, claim := w.lock.client, h.Claim()
 	claim.TTL = w.lock.ttl(h.Age)
 	r, _ := workers.Ask(ctx, c.workers, min(h.TTL/3, attemptTimeout), func(ctx context.Context) (driver.Grant, error) {
-		marker, err := c.backend.Inspect(ctx, markerKey(h), driver.Query{Limit: 1})
-		if err != nil || len(marker.Holders) > 0 {
+		resumeLock, err := c.backend.Inspect(ctx, resumeLockKey(h), driver.Query{Limit: 1})
+		if err != nil || len(resumeLock.Holders) > 0 {
 			return driver.Grant{}, err
 		}
 		return c.backend.Renew(ctx, claim)
@@ -91,14 +91,14 @@ func (w *waiter) renewUnlessResumed(ctx context.Context, h handle.Handle) error 
 	return r.Err
 }
 
-// attachMarker makes k the owner of marker, which may be nil. If the marker is lost, another process can
+// attachResumeLock makes k the owner of resumeLock, which may be nil. If that is lost, another process can
 // resume the handle, so k is lost too. No other goroutine knows k yet.
-func (k *claim) attachMarker(marker *Lease) {
-	if marker == nil {
+func (k *claim) attachResumeLock(resumeLock *Lease) {
+	if resumeLock == nil {
 		return
 	}
-	k.marker = marker
-	ended := marker.Context(context.Background())
+	k.resumeLock = resumeLock
+	ended := resumeLock.Context(context.Background())
 	context.AfterFunc(ended, func() {
 		lost, ok := errors.AsType[*LostError](context.Cause(ended))
 		k.mu.Lock()
@@ -109,33 +109,33 @@ func (k *claim) attachMarker(marker *Lease) {
 	})
 }
 
-// takeMarker returns the marker of k, or nil. The caller must end it. It is called with mu held.
-func (k *claim) takeMarker() *Lease {
-	marker := k.marker
-	k.marker = nil
-	return marker
+// takeResumeLock returns the resume lock of k, or nil. The caller must end it. It is called with mu held.
+func (k *claim) takeResumeLock() *Lease {
+	resumeLock := k.resumeLock
+	k.resumeLock = nil
+	return resumeLock
 }
 
-// endMarkerAfterLoss ends the marker of k, whose lease is lost. It is called with mu held.
-func (k *claim) endMarkerAfterLoss() {
-	marker := k.takeMarker()
+// endResumeLockAfterLoss ends the resume lock of k, whose lease is lost. It is called with mu held.
+func (k *claim) endResumeLockAfterLoss() {
+	resumeLock := k.takeResumeLock()
 	switch {
-	case marker == nil:
+	case resumeLock == nil:
 	case k.nothingToRelease: // the store has reported the loss
-		k.client.background(func() { endMarker(marker, nil) })
+		k.client.background(func() { endResumeLock(resumeLock, nil) })
 	default: // the store may still have the claim, and Release will withdraw it
-		marker.abandon()
+		resumeLock.abandon()
 	}
 }
 
-// endMarker ends marker, which may be nil. The argument released is the result of its lock's release.
-func endMarker(marker *Lease, released error) {
+// endResumeLock ends resumeLock, which may be nil. The argument released is the result of its lock's release.
+func endResumeLock(resumeLock *Lease, released error) {
 	switch {
-	case marker == nil:
+	case resumeLock == nil:
 	case released == nil, errors.Is(released, driver.ErrLost):
-		_ = marker.Release(context.Background()) // on failure, Release keeps retrying in the background
+		_ = resumeLock.Release(context.Background()) // on failure, Release keeps retrying in the background
 	default:
-		marker.abandon()
+		resumeLock.abandon()
 	}
 }
 

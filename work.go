@@ -2,28 +2,28 @@ package pawl
 
 import "cmp"
 
-// A block is a function that Do or Run calls under a lease. Close tells a running block to stop, but
+// Work is a function that Do or Run calls under a lease. Close tells running work to stop, but
 // must not free its key before it has returned, or the next holder would work beside it.
 
-// A deferredRelease is the release that Close makes once the blocks under a claim have returned.
+// A deferredRelease is the release that Close makes once the work under a claim has returned.
 type deferredRelease struct {
-	returned chan struct{} // closed when the last block has returned
+	returned chan struct{} // closed when the last work has returned
 	finished chan struct{} // closed when the store has responded to the release, or it was given up
 }
 
-// beginBlock records that a block is about to run under l. It is called with claim.mu held, in the same
+// beginWork records that work is about to run under l. It is called with claim.mu held, in the same
 // step that gives l to the caller, so that Close can't release l in between.
-func (l *Lease) beginBlock() { cmp.Or(l.root, l).blocks++ }
+func (l *Lease) beginWork() { cmp.Or(l.root, l).working++ }
 
-// endBlock records that a block has returned. If Close is waiting for that, it returns the release that
+// endWork records that work has returned. If Close is waiting for that, it returns the release that
 // now begins, and otherwise nil.
-func (l *Lease) endBlock() *deferredRelease {
+func (l *Lease) endWork() *deferredRelease {
 	k, root := l.claim, cmp.Or(l.root, l)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	root.blocks--
+	root.working--
 	release := k.deferredRelease
-	if release == nil || root.blocks > 0 || k.lease != root {
+	if release == nil || root.working > 0 || k.lease != root {
 		return nil
 	}
 	k.deferredRelease = nil
@@ -31,11 +31,11 @@ func (l *Lease) endBlock() *deferredRelease {
 	return release
 }
 
-// endBlock is like [Lease.endBlock] for all leases. It waits for their releases, which run concurrently.
-func (m MultiLease) endBlock() {
+// endWork is like [Lease.endWork] for all leases. It waits for their releases, which run concurrently.
+func (m MultiLease) endWork() {
 	var releases []*deferredRelease
 	for _, l := range m {
-		if release := l.endBlock(); release != nil {
+		if release := l.endWork(); release != nil {
 			releases = append(releases, release)
 		}
 	}
@@ -51,10 +51,10 @@ func (r *deferredRelease) wait() {
 	}
 }
 
-// awaitBlocks returns when no block runs under k, whose lease Close has ended. The caller must call
+// awaitWork returns when no work runs under k, whose lease Close has ended. The caller must call
 // finished after the release. It is called with mu held, and unlocks it while it waits.
-func (k *claim) awaitBlocks() (finished func()) {
-	if k.lease.blocks == 0 {
+func (k *claim) awaitWork() (finished func()) {
+	if k.lease.working == 0 {
 		return func() {}
 	}
 	release := &deferredRelease{returned: make(chan struct{}), finished: make(chan struct{})}
@@ -65,8 +65,8 @@ func (k *claim) awaitBlocks() (finished func()) {
 	return func() { close(release.finished) }
 }
 
-// closeWaitsForBlock reports whether Close is waiting for a block under k.
-func (k *claim) closeWaitsForBlock() bool {
+// closeWaitsForWork reports whether Close is waiting for work under k.
+func (k *claim) closeWaitsForWork() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.deferredRelease != nil

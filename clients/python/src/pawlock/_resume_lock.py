@@ -1,11 +1,11 @@
 """Keeps two processes from resuming one handle.
 
 Both would send the same claim ID, so the store can't tell them apart. resume therefore first acquires a
-marker: an ordinary mutex, whose key is derived from the claim, as in marker.go. Each renewal of the lease
-renews the marker first, so the lease never outlasts it.
+resume lock: an ordinary mutex, whose key is derived from the claim, as in resumelock.go. Each renewal of
+the lease renews the resume lock first, so the lease never outlasts it.
 
-The marker is released only when this process can no longer affect the claim. If the claim's release may still
-be in flight, the marker is left to expire, or that release could end the next resumed lease.
+The resume lock is released only when this process can no longer affect the claim. If the claim's release may
+still be in flight, the resume lock is left to expire, or that release could end the next resumed lease.
 """
 
 import hashlib
@@ -19,8 +19,8 @@ from ._handle import Handle
 from ._server import GoneError, Server
 
 
-class Marker:
-    """The marker of one call of resume. It does nothing if the store will never grant it."""
+class ResumeLock:
+    """The resume lock of one call of resume. It does nothing if the store will never grant it."""
 
     def __init__(self, server: Server, handle: Handle, label: str) -> None:
         self._server = server
@@ -71,10 +71,10 @@ class Marker:
             self._is_possible = False
 
     def renew_lock_if_free(self, renew_lock: Callable[[float], dict[str, Any]], timeout: float) -> None:
-        """Keep the lock alive while a pause of Redis refuses the marker. Raise GoneError if it is lost.
+        """Keep the lock alive while a pause of Redis refuses the resume lock. Raise GoneError if it is lost.
 
-        If another process has the marker, the lock must expire with it. Otherwise that process could freeze,
-        and both would write with one token.
+        If another process has the resume lock, the lock must expire with it. Otherwise that process could
+        freeze, and both would write with one token.
         """
         try:
             if not self._server.send("lock", self._key, None, timeout)["holders"]:
@@ -87,9 +87,9 @@ class Marker:
     def renew_before(
         self, renew_lock: Callable[[float], dict[str, Any]], timeout: float, native: bool = False
     ) -> dict[str, Any]:
-        """Renew the marker and then the lock, within timeout, and return the lock's response.
+        """Renew the resume lock and then the lock, within timeout, and return the lock's response.
 
-        A lost marker raises GoneError too, because another process can then resume the handle.
+        A lost resume lock raises GoneError too, because another process can then resume the handle.
         """
         if not self._handle:
             return renew_lock(timeout)
@@ -97,7 +97,7 @@ class Marker:
         try:
             own = self._server.send("renew", self._key, {"handle": self._handle}, timeout / 2, native=native)
         except GoneError as gone:
-            why = f"lock {self._lock_key!r} is lost, because the marker of its resumed handle is: {gone}"
+            why = f"lock {self._lock_key!r} is lost, because the resume lock of its resumed handle is: {gone}"
             raise GoneError(why, gone.reason, repeated=False) from None
 
         answer = renew_lock(timeout / 2)

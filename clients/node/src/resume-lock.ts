@@ -1,11 +1,11 @@
 // Keeps two processes from resuming one handle.
 //
-// Both would send the same claim ID, so the store can't tell them apart. resume therefore first acquires a marker: an
-// ordinary mutex, whose key is derived from the claim, as in marker.go. Each renewal of the lease renews the marker first,
+// Both would send the same claim ID, so the store can't tell them apart. resume therefore first acquires a resume lock: an
+// ordinary mutex, whose key is derived from the claim, as in resumelock.go. Each renewal of the lease renews the resume lock first,
 // so the lease never outlasts it.
 //
-// The marker is released only when this process can no longer affect the claim. If the claim's release may still be in
-// flight, the marker is left to expire, or that release could end the next resumed lease.
+// The resume lock is released only when this process can no longer affect the claim. If the claim's release may still be in
+// flight, the resume lock is left to expire, or that release could end the next resumed lease.
 import { createHash } from "node:crypto";
 
 import type { Cancellation } from "./cancellation.js";
@@ -20,8 +20,8 @@ import type { Answers, Handle, Requests } from "./store.js";
 const RELEASE_TIMEOUT = 1000;
 const PAUSED_TIMEOUT = 5000;
 
-/** The marker of one call of resume. It does nothing if the store will never grant it. */
-export class Marker {
+/** The resume lock of one call of resume. It does nothing if the store will never grant it. */
+export class ResumeLock {
   readonly #server: Server;
   readonly #lockKey: string;
   readonly #claim: Requests["acquire"];
@@ -38,7 +38,7 @@ export class Marker {
     this.#isPossible = id !== "" && ttlMs > 0; // Otherwise the store rejects the handle.
   }
 
-  /** Tries once, unless the marker is held already. After an UnavailableError, try again or call release. */
+  /** Tries once, unless the resume lock is held already. After an UnavailableError, try again or call release. */
   async acquire(timeoutMs: number, signal: Cancellation): Promise<void> {
     if (this.#handle || !this.#isPossible) return;
 
@@ -66,9 +66,9 @@ export class Marker {
   }
 
   /**
-   * Keeps the lock alive while a pause of Redis refuses the marker. It rejects with GoneError if the lock is lost.
+   * Keeps the lock alive while a pause of Redis refuses the resume lock. It rejects with GoneError if the lock is lost.
    *
-   * If another process has the marker, the lock must expire with it. Otherwise that process could freeze, and both would
+   * If another process has the resume lock, the lock must expire with it. Otherwise that process could freeze, and both would
    * write with one token.
    */
   async renewLockIfFree(request: Requests["renew"], signal: Cancellation): Promise<void> {
@@ -82,7 +82,7 @@ export class Marker {
   }
 
   /**
-   * Renews the marker and then the lock, within timeoutMs, and returns the lock's response. A lost marker rejects with
+   * Renews the resume lock and then the lock, within timeoutMs, and returns the lock's response. A lost resume lock rejects with
    * GoneError too, because another process can then resume the handle.
    */
   async renewBefore(request: Requests["renew"], timeoutMs: number, signal?: Cancellation): Promise<Answers["renew"]> {
@@ -90,14 +90,14 @@ export class Marker {
 
     const own = await this.#server.post("renew", this.#claim.key, { handle: this.#handle }, timeoutMs / 2, signal).catch((error: unknown) => {
       if (!(error instanceof GoneError)) throw error;
-      const why = `lock ${JSON.stringify(this.#lockKey)} is lost, because the marker of its resumed handle is: ${error.message}`;
+      const why = `lock ${JSON.stringify(this.#lockKey)} is lost, because the resume lock of its resumed handle is: ${error.message}`;
       throw new GoneError(why, error.reason, false);
     });
     const answer = await this.#server.post("renew", this.#lockKey, request, timeoutMs / 2, signal);
     return { ...answer, left_ms: Math.min(answer.left_ms, own.left_ms) };
   }
 
-  /** Releases or withdraws the marker. After a failure it expires by its TTL. */
+  /** Releases or withdraws the resume lock. After a failure it expires by its TTL. */
   async release(): Promise<void> {
     if (!this.#mayBeStored) return;
     this.#mayBeStored = false;

@@ -10,17 +10,17 @@ import (
 	"github.com/pawlock/pawl/internal/workers"
 )
 
-// A holder is the client as a backend with a [driver.Traits].Pace sees it. Such a store can lose leases,
+// A renewer is the client as a backend with a [driver.Traits].Pace sees it. Such a store can lose leases,
 // and may notice that before their next renewals.
-type holder struct {
+type renewer struct {
 	keeper   *keeper
 	watchers sync.Map // the set of driver.CloseWatcher values
 }
 
 // RenewNow implements driver.Renewer.
-func (h *holder) RenewNow(keys []string) {
+func (r *renewer) RenewNow(keys []string) {
 	slices.Sort(keys)
-	for _, k := range h.keeper.all() {
+	for _, k := range r.keeper.all() {
 		k.mu.Lock()
 		_, doubted := slices.BinarySearch(keys, k.Key)
 		switch {
@@ -30,7 +30,7 @@ func (h *holder) RenewNow(keys []string) {
 			k.client.background(func() { l.renewIfGone(id) })
 		default:
 			k.term.Hurry(k.client.now())
-			h.keeper.schedule(k)
+			r.keeper.schedule(k)
 		}
 		k.mu.Unlock()
 	}
@@ -52,35 +52,35 @@ func (l *Lease) renewIfGone(id string) {
 }
 
 // Register implements driver.Renewer.
-func (h *holder) Register(w driver.CloseWatcher) {
-	if _, known := h.watchers.Load(w); !known {
-		h.watchers.Store(w, true)
+func (r *renewer) Register(w driver.CloseWatcher) {
+	if _, known := r.watchers.Load(w); !known {
+		r.watchers.Store(w, true)
 	}
 }
 
 // closed tells the backends that the client has released its leases.
-func (h *holder) closed() {
+func (r *renewer) closed() {
 	var told sync.WaitGroup
-	for w := range h.watchers.Range {
-		told.Go(func() { w.(driver.CloseWatcher).RenewerClosed(h) })
+	for w := range r.watchers.Range {
+		told.Go(func() { w.(driver.CloseWatcher).RenewerClosed(r) })
 	}
 	told.Wait()
 }
 
-// A heldBackend names the holder in each request that starts or extends a lease.
-type heldBackend struct {
+// A renewerBackend names the renewer in each request that starts or extends a lease.
+type renewerBackend struct {
 	driver.Backend
-	holder *holder
+	renewer *renewer
 }
 
 // Acquire implements driver.Backend.
-func (b heldBackend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	c.Renewer = b.holder
+func (b renewerBackend) Acquire(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	c.Renewer = b.renewer
 	return b.Backend.Acquire(ctx, c)
 }
 
 // Renew implements driver.Backend.
-func (b heldBackend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
-	c.Renewer = b.holder
+func (b renewerBackend) Renew(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+	c.Renewer = b.renewer
 	return b.Backend.Renew(ctx, c)
 }

@@ -18,7 +18,7 @@ import (
 
 const markerPrefix = "pawl-resumed/"
 
-// resumeShared resumes a handle as the CLI does, without a marker.
+// resumeShared resumes a handle as the CLI does, without a resume lock.
 func resumeShared(t *testing.T, c *pawl.Client, handle string) *pawl.Lease {
 	t.Helper()
 	lease, err := c.ResumeShared(t.Context(), handle)
@@ -96,7 +96,7 @@ func TestASecondResumeFailsUntilTheFirstLeaseHasEnded(t *testing.T) {
 }
 
 // A late release by the first worker would end the second worker's lease.
-func TestAMarkerOutlastsAnUnconfirmedRelease(t *testing.T) {
+func TestAResumeLockOutlastsAnUnconfirmedRelease(t *testing.T) {
 	for name, end := range map[string]func(redelivery, *pawl.Lease){
 		"Release": func(_ redelivery, l *pawl.Lease) { l.Release(context.Background()) },
 		"Close":   func(r redelivery, _ *pawl.Lease) { r.first.Close() },
@@ -118,7 +118,7 @@ func TestAMarkerOutlastsAnUnconfirmedRelease(t *testing.T) {
 	}
 }
 
-func TestAMarkerIsNotRenewedAfterItsLeaseHasExpired(t *testing.T) {
+func TestAResumeLockIsNotRenewedAfterItsLeaseHasExpired(t *testing.T) {
 	inRedelivery(t, &pawl.Options{RenewEvery: -1}, func(t *testing.T, r redelivery) {
 		resume(t, r.first, r.handle)
 		time.Sleep(2 * pawl.DefaultTTL)
@@ -126,11 +126,11 @@ func TestAMarkerIsNotRenewedAfterItsLeaseHasExpired(t *testing.T) {
 	})
 }
 
-func TestALeaseIsLostWithItsMarker(t *testing.T) {
+func TestALeaseIsLostWithItsResumeLock(t *testing.T) {
 	inRedelivery(t, nil, func(t *testing.T, r redelivery) {
 		lease := resume(t, r.first, r.handle)
-		marker := r.markers(t)[0]
-		if err := r.second.ForceRelease(t.Context(), marker.Key, marker.ID, "a test"); err != nil {
+		resumeLock := r.markers(t)[0]
+		if err := r.second.ForceRelease(t.Context(), resumeLock.Key, resumeLock.ID, "a test"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(pawl.DefaultTTL / 2)
@@ -140,7 +140,7 @@ func TestALeaseIsLostWithItsMarker(t *testing.T) {
 	})
 }
 
-func TestResumeNeedsAMarkerUnlessTheStoreDeniesIt(t *testing.T) {
+func TestResumeNeedsAResumeLockUnlessTheStoreDeniesIt(t *testing.T) {
 	for refusal, want := range map[error]error{fs.ErrPermission: nil, driver.ErrRefused: driver.ErrRefused} {
 		inRedelivery(t, nil, func(t *testing.T, r redelivery) {
 			r.firstStore.Fail(refusal, backendtest.Acquire)
@@ -162,7 +162,7 @@ func TestAFailedResumeCanBeRetried(t *testing.T) {
 }
 
 // The Python and Node packages derive the same key.
-func TestTheKeyOfAMarker(t *testing.T) {
+func TestTheKeyOfAResumeLock(t *testing.T) {
 	inRedelivery(t, nil, func(t *testing.T, r redelivery) {
 		var got string
 		r.firstStore.OnAcquire = func(_ context.Context, c driver.Claim) (driver.Grant, error) {
