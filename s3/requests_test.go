@@ -28,7 +28,7 @@ func newClient(t *testing.T, server *s3test.Server) *pawl.Client {
 	return c
 }
 
-// docs/internals/benchmarks.md has these counts.
+// docs/reference/performance.md has these counts.
 func TestRequestsForAFreeKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := new(s3test.Server)

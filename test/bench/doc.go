@@ -10,7 +10,7 @@
 //	make bench-growth
 //
 // shows what a lock of pawl costs the more waiters, keys and processes there are.
-// docs/internals/benchmarks.md has its results, and the other commands. Without their flags
+// That page has the other commands too. Without their flags
 // the tests are a short run that shows that everything works, and no measurement.
 //
 // It is a module of its own outside go.work, so that the libraries it compares
