@@ -3,8 +3,10 @@ package quorum_test
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"testing"
 	"time"
+	"weak"
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
@@ -72,6 +74,41 @@ func TestAClosingClientWaitsForAMajorityOfTheNodes(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A program may create a client for each request, and never close it.
+func TestTheBackendKeepsNoClientWithoutAClaim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var nodes []quorum.Node
+		for i := range 3 {
+			nodes = append(nodes, quorum.Node{Name: fmt.Sprint(i), Backend: memory.New(nil)})
+		}
+		b, err := quorum.New(nodes, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer b.Close()
+
+		use := func(client *fakeRenewer) weak.Pointer[fakeRenewer] {
+			c := driver.Claim{Key: "k", ID: driver.NewIdentity("p").Next(), Weight: 1, Capacity: 1, TTL: ttl, Renewer: client}
+			if c.Grant, err = b.Acquire(t.Context(), c); err != nil {
+				t.Fatal(err)
+			}
+			if err := b.Release(t.Context(), c); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			return weak.Make(client)
+		}
+		first := use(new(fakeRenewer))
+		time.Sleep(time.Hour)
+		use(new(fakeRenewer))
+
+		runtime.GC()
+		if first.Value() != nil {
+			t.Error("the backend still refers to the first client")
+		}
+	})
 }
 
 // A handle can pass to another client of the same backend. A node that has lost the claim must tell that
