@@ -56,10 +56,10 @@ func greetTests() []greetTest {
 	old, ours := markerOf(oldMaster, 1), markerOf(newMaster, 0)
 	calling := newMaster + " US-5 US-5 US-3 30000000 US-1 US-1 0 grace"
 	return []greetTest{
-		{name: "a new server has a grace", want: "grace 1.5 1.5", on: "me"},
+		{name: "a new server has a grace", want: "new 1.5 1.5", on: "me"},
 		{name: "an old server without a marker has none", info: longUp, on: "me"},
 		{name: "a flushed server has none", info: " cmdstat_flushdb:calls=1,", on: "me"},
-		{name: "a flush that was rejected does not count", info: " cmdstat_flushdb:calls=0,", want: "grace 1.5 1.5", on: "me"},
+		{name: "a flush that was rejected does not count", info: " cmdstat_flushdb:calls=0,", want: "new 1.5 1.5", on: "me"},
 		{name: "a promoted server without a marker has a grace", info: promoted, want: "grace 1.5 1.5", on: "me"},
 		{name: "a first replica starts no pause", info: longUp, marker: markerOf("aaaaaaaaaaaaaaaa:bbbbbbbb", 0), roll: map[string]int{"you": -1}, on: "me you"},
 		{name: "without a run ID, every new ID is a restart", info: " run_id:" + logged, marker: markerOf("aaaaaaaaaaaaaaaa:0", 0), roll: map[string]int{"you": -1}, want: "grace 1.5 1.5", on: "!you me"},
@@ -98,6 +98,7 @@ func greetTests() []greetTest {
 		{name: "another client's heartbeat shows that too", info: logged, marker: strings.ReplaceAll(old, "US-1", "US-4"), roll: map[string]int{"you": -1}, known: oldMaster, seen: -2, ago: 2, entry: "me", checked: newMaster, want: "grace 1.5 1.5", on: "!you me"},
 		{name: "but not that of a client of a still earlier master", info: logged, marker: strings.ReplaceAll(old, "US-1", "US-4"), roll: map[string]int{"you": -1}, absent: []string{"you"}, known: oldMaster, seen: -2, ago: 2, entry: "me", checked: newMaster, want: "lost 31 31", on: "!you me"},
 		{name: "an entry that is newer than the data is lost", marker: calling + " " + oldMaster + " US-6", known: oldMaster, seen: -5, ago: 5, entry: "me", checked: newMaster, want: "lost 26 26", on: "me"},
+		{name: "so is an older one if the clock was set back", info: logged, marker: strings.ReplaceAll(old, "US-1", "US+20"), known: oldMaster, seen: -2, ago: 2, entry: "me", checked: newMaster, want: "lost 31 31", on: "me"},
 		{name: "so is that of another master", marker: calling + " cccccccccccccccc:cccccccc US-6", known: oldMaster, seen: -20, ago: 20, entry: "me", checked: newMaster, want: "lost 26 26", on: "me"},
 
 		{name: "an idle restart whose replica has gone on counts from its start", info: restored + " sync_full:0", marker: old, want: "grace 1.5 1.5", on: "me"},
