@@ -144,10 +144,8 @@ func (m *Metrics) class(key string) string {
 // Backend wraps b to measure its requests. Pass the result to [pawl.New].
 func (m *Metrics) Backend(b driver.Backend) driver.Backend {
 	store := b.Traits().Name
-	if b.Traits().Pace > 0 { // Prometheus sees no increase if a series first appears with the value 1
-		m.pauses.WithLabelValues(store)
-		m.paused.WithLabelValues(store)
-	}
+	m.pauses.WithLabelValues(store) // Prometheus sees no increase if a series first appears with the value 1
+	m.paused.WithLabelValues(store)
 	return measure.Backend(b, func(op string, took time.Duration, served bool) {
 		up := 0.0
 		if served {
