@@ -17,6 +17,8 @@ import (
 //	By    string    // the sender's Options.Label
 //	Why   string    // the reason that the sender gave
 //	At    time.Time // when it was sent, by the store's clock
+//
+// In [State].Notices, its field Holder is the ID of the holder that it was sent to.
 type Notice = driver.Notice
 
 // AskRelease asks the holders of key to release it. Each holder is notified at its next

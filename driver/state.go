@@ -11,6 +11,9 @@ type Notice struct {
 	By    string    // the sender
 	Why   string    // the reason, in the sender's words
 	At    time.Time // when the notice was left, on the store's clock
+
+	// Holder is the ID of that claim. It is set only in [State].Notices, and is no part of a stored notice.
+	Holder string `json:"-"`
 }
 
 // A Holder describes a claim that holds a key or waits for it, as other clients see it.
@@ -38,7 +41,7 @@ type Query struct {
 	// The other fields ask for diagnostics, which take longer. A backend that has none ignores them.
 	Blocker bool       // fill in [State].Blocker
 	Servers bool       // wait for a quorum's slow servers too, and fill in [State].Servers
-	Pauses  PauseScope // fill in [State].Pauses. The rest of the State may then be empty
+	Pauses  PauseScope // fill in [State].Pauses and Delay. The rest of the State may then be empty
 }
 
 // State describes a key's holders and waiters, as returned by Inspect.
@@ -52,6 +55,7 @@ type State struct {
 	Blocker string      // a sentence on what keeps the key besides its holders, and how to end that
 	Servers ServerCount // zero unless the store is a quorum
 	Pauses  []Pause     // one for each server that grants no locks
+	Delay   *Pause      // with Pauses: the pause that new locks wait for. It is nil while a quorum's majority grants
 }
 
 // Listed returns the holders in s as [Backend.List] yields them.

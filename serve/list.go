@@ -55,18 +55,18 @@ type listing struct {
 	More  bool    `json:"more"`
 	Age   int64   `json:"age_ms"`
 
-	Paused string `json:"paused,omitempty"`
+	shownPause
 }
 
 // json encodes v as a [listing], in chunks to be written in order. The claims are already encoded,
 // once for all viewers, so they are spliced between the brackets of an empty listing.
 func (v view) json() [][]byte {
 	more := slices.ContainsFunc(v, func(s *snapshot) bool { return s.more })
-	paused := ""
+	var paused shownPause
 	for _, s := range v {
 		paused = cmp.Or(paused, s.paused)
 	}
-	empty, _ := json.Marshal(listing{Locks: []claim{}, More: more, Age: v.age(), Paused: paused}) // can't fail
+	empty, _ := json.Marshal(listing{Locks: []claim{}, More: more, Age: v.age(), shownPause: paused}) // can't fail
 	end := bytes.IndexByte(empty, ']')
 	text := [][]byte{empty[:end]}
 	for _, s := range v {

@@ -34,7 +34,9 @@ func (h *Handler) inspect(w http.ResponseWriter, r *http.Request, u user) {
 		Waiting int            `json:"waiting"`
 		Last    uint64         `json:"last_token"`
 		Notices []*shownNotice `json:"notices"`
-	}{key, []claim{}, []claim{}, s.Waiting, s.Last, []*shownNotice{}}
+
+		shownPause
+	}{key, []claim{}, []claim{}, s.Waiting, s.Last, []*shownNotice{}, h.pauseOf(ctx, key)}
 	for _, holder := range s.Holders {
 		if holder.Held {
 			out.Holders = append(out.Holders, claimOf(holder))
@@ -43,7 +45,9 @@ func (h *Handler) inspect(w http.ResponseWriter, r *http.Request, u user) {
 		}
 	}
 	for _, n := range s.Notices {
-		out.Notices = append(out.Notices, noticeOf(&n))
+		shown := noticeOf(&n)
+		shown.Holder = nameOf(driver.Claim{Key: key, ID: n.Holder})
+		out.Notices = append(out.Notices, shown)
 	}
 	send(w, answer{http.StatusOK, out})
 }

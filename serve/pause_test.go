@@ -26,7 +26,7 @@ func (s pacedStore) Traits() driver.Traits {
 
 func (s pacedStore) Inspect(ctx context.Context, key string, q driver.Query) (driver.State, error) {
 	if q.Pauses != 0 && s.pause != nil {
-		return driver.State{Pauses: []driver.Pause{*s.pause}}, nil
+		return driver.State{Pauses: []driver.Pause{*s.pause}, Delay: s.pause}, nil
 	}
 	return s.Backend.Inspect(ctx, key, q)
 }
@@ -46,6 +46,11 @@ func TestAPauseIsInTheErrorAndInTheListing(t *testing.T) {
 	h := newHandler(t, b, nil)
 	if text, _ := want(t, 200, h, "GET", "/v1/locks", nil)["paused"].(string); !strings.Contains(text, pause.Error()) {
 		t.Errorf("got the pause %q in the listing, want %q", text, pause)
+	}
+	for _, path := range []string{"/v1/locks", "/v1/lock?key=k"} {
+		if got := want(t, 200, h, "GET", path, nil); got["paused_ms"] != 60_000.0 {
+			t.Errorf("%s: got %v, want a pause of a minute", path, got)
+		}
 	}
 	b.Fail(pause)
 	if got := want(t, 503, h, "POST", "/v1/acquire", object{"key": "k"}); got["paused_ms"] != 60_000.0 ||

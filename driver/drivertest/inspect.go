@@ -180,6 +180,13 @@ func revocation() []check {
 	notice := func(force bool) driver.Notice {
 		return driver.Notice{Force: force, By: "ops@example", Why: "maintenance: 50% off {now}\n"}
 	}
+	listed := func(s *stage, key string, a granted) {
+		s.Helper()
+		notices := s.b.inspect(key, 1).Notices
+		if len(notices) != 1 || notices[0].Holder != a.Grant.Holder {
+			s.Errorf("notices in Inspect: got %+v, want one for the holder %s", notices, a.Grant.Holder)
+		}
+	}
 	kinds := func(s *stage, f func(key string, a granted)) {
 		f(s.key("mutex"), s.a.take(s.a.mutex(s.key("mutex"))))
 		r, err := s.a.try(s.a.reader(s.key("reader")))
@@ -199,6 +206,7 @@ func revocation() []check {
 				if err := s.b.revoke(key, a.Grant.Holder, notice(false)); err != nil {
 					s.Fatalf("Revoke: %v", err)
 				}
+				listed(s, key, a)
 				s.b.refuse(s.b.mutex(key)) // asking does not free the key
 				s.a.stillHolds(&a)
 				told(s, a.Grant.Notice, false, "the grant of the next Renew")
@@ -215,6 +223,7 @@ func revocation() []check {
 				if err := s.b.revoke(key, a.Grant.Holder, notice(true)); err != nil {
 					s.Fatalf("Revoke: %v", err)
 				}
+				listed(s, key, a)
 				s.b.empty(key)
 				for range 2 {
 					lost := s.lost(s.a.renew(&a), "Renew of a claim that was ended by force")

@@ -196,6 +196,7 @@ func (l *Line) Inspect(limit int, now Instant) driver.State {
 		}
 	}
 	for _, n := range l.Notices {
+		n.Notice.Holder = n.ID
 		s.Notices = append(s.Notices, n.Notice)
 	}
 	return s

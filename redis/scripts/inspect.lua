@@ -16,7 +16,7 @@
 --   the value of fence or "", its TTL (during a minimum hold, as if the release had not cut it),
 --   the number of live shares, {claim ID, record, ...},
 --   the number of waiters, {claim ID, record, since, ...},
---   the notices as {kind, at, by, why, ...}}
+--   the notices as {claim ID, kind, at, by, why, ...}}
 -- since is when a waiter joined the queue. now, since and at are in microseconds. Shares are sorted
 -- by expiry. Waiters and notices (see revoke.lua) are listed oldest first. The number of waiters
 -- may be too high in a long queue, because only the first max(1000, ARGV[1]) waiters are checked
@@ -66,10 +66,11 @@ local notices, index = {}, redis.call('HGET', claims, '#n') or ''
 while index ~= '' do
   local n, rest = string.match(index, '^(%d+):(.*)$')
   if not n then break end
-  local kind, at, expiry, by, text = string.match(redis.call('HGET', claims, '!' .. string.sub(rest, 1, tonumber(n))) or '',
+  local who = string.sub(rest, 1, tonumber(n))
+  local kind, at, expiry, by, text = string.match(redis.call('HGET', claims, '!' .. who) or '',
     '^(%a) (%d+) (%d+) (%d+) (.*)$')
   if kind and tonumber(expiry) > ms then
-    for _, v in ipairs({kind, tonumber(at), string.sub(text, 1, tonumber(by)), string.sub(text, by + 1)}) do
+    for _, v in ipairs({who, kind, tonumber(at), string.sub(text, 1, tonumber(by)), string.sub(text, by + 1)}) do
       notices[#notices + 1] = v
     end
   end
