@@ -197,3 +197,17 @@ func TestATooLongReasonIsRefusedAndNotCut(t *testing.T) {
 	p.press("Ask for release")
 	p.see("The reason has 600 bytes: at most 512 are allowed.")
 }
+
+func TestAReasonOfOnlySpacesIsRefused(t *testing.T) {
+	forEachAction(t, func(t *testing.T, action, done string) {
+		s := start(t, memory.New(nil), serve.Operator)
+		s.hold(t, "deploy", "web-1:1", time.Hour)
+		p := s.open(t, "?key=deploy", 10)
+		p.fill(action, "  "+kb.Enter)
+		p.until("document.querySelector('#reason').validationMessage == 'Give a reason that is more than spaces.'")
+		p.lacks("was sent", done)
+		p.keys("it hangs" + kb.Enter)
+		p.see(done)
+		p.see(":   it hangs")
+	})
+}

@@ -159,13 +159,13 @@ func TestPictures(t *testing.T) {
 	}
 }
 
-// pictures takes pictures of the page on a desktop and on a phone, if -pictures asks for any.
+// pictures takes pictures of the page on a desktop, a tablet and a phone, if -pictures asks for any.
 func (p *tab) pictures(name string) {
 	p.t.Helper()
 	if *pictures == "" {
 		return
 	}
-	for _, wide := range []int64{1280, 390} {
+	for _, wide := range []int64{1280, 820, 390} {
 		p.do(chromedp.EmulateViewport(wide, 860))
 		p.until(fmt.Sprintf("document.documentElement.scrollWidth <= %d", wide))
 		p.picture(fmt.Sprintf("%s-%d-light", name, wide), "light")

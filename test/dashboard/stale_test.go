@@ -71,7 +71,7 @@ func TestThePageOfAKeyClaimsNothingWithoutNews(t *testing.T) {
 	}{
 		{"store down", func(_ *testing.T, _ *site, server *testserver.Redis, _ *tab) { server.Kill() }},
 		{"server gone", func(_ *testing.T, s *site, _ *testserver.Redis, _ *tab) { s.stop() }},
-		{"paused", func(_ *testing.T, _ *site, _ *testserver.Redis, p *tab) { p.press("Pause") }},
+		{"paused", func(_ *testing.T, _ *site, _ *testserver.Redis, p *tab) { p.press("Stop updates") }},
 		{"no response", func(t *testing.T, s *site, _ *testserver.Redis, p *tab) {
 			s.stopReads(t)
 			p.get("window.skipped = 6000")

@@ -55,6 +55,7 @@ function App() {
 			<div>
 				<h1><a href="?">Locks</a></h1>
 				<p class="lead">${store.store && html`in <bdi>${visible(store.url || store.store)}</bdi>`}${store.role == "viewer" && ", read only"}</p>
+				${store.user && html`<p class="soft user">Logged in as <bdi>${visible(store.user)}</bdi>, with the role ${store.role}</p>`}
 			</div>
 			<${Live} live=${live} paused=${paused} setPaused=${setPaused}/>
 		</header>
@@ -63,19 +64,19 @@ function App() {
 			${live.stale && html`<p>This is the <b>last known</b> state, from ${new Date(live.updated).toLocaleTimeString()}. It may have changed since.</p>`}
 		</div>
 		${where.key
-			? html`<${Key} key=${where.key} where=${where} live=${live} operator=${store.role == "operator"} result=${results.get(where.key)} say=${say}/>`
+			? html`<${Key} key=${where.key} where=${where} live=${live} role=${store.role} result=${results.get(where.key)} say=${say}/>`
 			: html`<${List} where=${where} go=${go} live=${live} store=${store}/>`}
 	</main>`;
 }
 
 // Live says whether the page follows the store.
 function Live({ live, paused, setPaused }) {
-	const [state, text] = paused ? ["paused", "Paused"]
+	const [state, text] = paused ? ["paused", "Updates stopped"]
 		: live.problem || live.stale ? ["bad", "Not live"]
 		: live.page ? ["on", "Live"] : ["", "Connecting"];
 	return html`<div class="live">
 		<span class=${state} role="status">${text}</span>
-		<button type="button" onClick=${() => setPaused(!paused)}>${paused ? "Resume" : "Pause"}</button>
+		<button type="button" onClick=${() => setPaused(!paused)}>${paused ? "Resume updates" : "Stop updates"}</button>
 	</div>`;
 }
 

@@ -1,6 +1,6 @@
 // How a claim looks: its holder, its age, and what is left of its lease.
 import { html } from "./preact.js";
-import { link, visible } from "./live.js";
+import { link, read, visible } from "./live.js";
 
 // span writes a duration as people say it.
 export function span(ms) {
@@ -34,6 +34,7 @@ export function modeOf(holders) {
 
 // nameOf returns the first word of a label, which names the process: user@host:pid.
 export const nameOf = claim => visible(claim.label || claim.holder).split(" ")[0];
+export const nameIn = ({ holder }) => nameOf({ label: holder.slice(0, holder.lastIndexOf("/")), holder });
 export const hostOf = claim => (/^(?:[^@]*@)?([^@]+):\d+$/.exec(nameOf(claim)) || [])[1];
 
 // fieldsOf returns what follows the first word of a label, as pairs of a name and a value. The CLI
@@ -60,7 +61,7 @@ export function Fields({ label }) {
 export function Who({ claim }) {
 	const name = nameOf(claim), host = hostOf(claim), at = host ? name.lastIndexOf(host + ":") : 0;
 	return html`<bdi class="who" title=${name}>${host
-		? html`${name.slice(0, at)}<a href=${link({ host })} title="Locks held by ${host}">${host}</a>${name.slice(at + host.length)}`
+		? html`${name.slice(0, at)}<a href=${link({ host, sort: read().sort })} title="Locks held by ${host}">${host}</a>${name.slice(at + host.length)}`
 		: name}</bdi>${claim.foreign ? html`<span class="more">not a pawl lock</span>` : html`<${Fields} label=${claim.label}/>`}`;
 }
 

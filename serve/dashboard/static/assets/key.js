@@ -1,26 +1,30 @@
 // The page of one key: who holds it, who waits, and why it is stuck.
 import { html, useEffect, useRef, useState } from "./preact.js";
-import { Age, age, count, Fields, late, Left, left, modeOf, nameOf, span, Who } from "./claim.js";
+import { Age, age, count, Fields, late, Left, left, modeOf, nameIn, nameOf, span, Who } from "./claim.js";
 import { ask, explain, link, visible } from "./live.js";
+import { Pause, whenGranted } from "./pause.js";
 
-export function Key({ where, live, operator, result, say }) {
+export function Key({ where, live, role, result, say }) {
 	const { page, now, stale, problem } = live;
 	const [dialog, open] = useState(null); // whether it forces, and the holders that it was opened for
 	const sending = result?.kind == "busy" && !dialog;
+	const operator = role == "operator";
 	const acts = operator && !stale && !sending;
 	const asked = page ? page.holders.filter(hears) : [];
 	return html`
 		<p><a href=${link({ ...where, key: "" })}>← All locks</a></p>
 		<h2 id="title" tabindex="-1" class="key"><bdi>${visible(where.key)}</bdi></h2>
 		<p role="status" class="said ${result?.kind}">${result && html`<span class="soft">${new Date(result.at).toLocaleTimeString()}</span> ${result.text}`}</p>
+		${!stale && html`<${Pause} page=${page}/>`}
 		${!page ? !problem && html`<section class="card"><p class="empty">Loading…</p></section>` : html`
 			<div class="why">${(stale ? lastKnown(page) : why(page, now)).map(text => html`<p>${text}</p>`)}
 				${acts && asked.length > 0 && html`<button type="button" onClick=${() => open({ force: false, holders: asked })}>Ask for release</button>`}
+				${role && !operator && page.holders.length > 0 && html`<p>Only an operator can ask for a release or force one, and you have the role ${role}.</p>`}
 			</div>
 			${page.holders.length + page.waiters.length > 0 && html`<section class="card">
 				<${Queue} page=${page} now=${now} stale=${stale} force=${acts && (holder => open({ force: true, holders: [holder] }))}/>
 			</section>`}
-			${page.notices.length > 0 && html`<section class="card"><${Notices} notices=${page.notices}/></section>`}`}
+			${page.notices.length > 0 && html`<section class="card"><${Notices} notices=${page.notices} holders=${page.holders}/></section>`}`}
 		${dialog && html`<${Dialog} name=${where.key} ...${dialog} live=${live} say=${say} close=${() => open(null)}/>`}`;
 }
 
@@ -47,6 +51,10 @@ const kinds = {
 function why(page, now) {
 	const { holders, waiters: [first], waiting } = page;
 	const queue = waiting > 1 ? `${waiting} clients are waiting` : "1 client is waiting";
+	if (!holders.length && page.paused_ms) {
+		return ["The store has no holder for this key. If it has lost one, that holder may still be working.",
+			`${waiting ? `${queue}. ` : ""}The key is granted ${whenGranted(page, now)}. Clients that arrived during the pause are not shown.`];
+	}
 	if (!holders.length) {
 		return waiting ? ["Nobody holds this key at the moment.", `${queue}. The first one is being notified. If it has died, the next one gets its turn when that request expires.`]
 			: ["Nobody holds this key, and nobody is in its queue.", page.last_token > 0 && `Its last token was ${page.last_token}.`];
@@ -67,7 +75,7 @@ function why(page, now) {
 	} else {
 		said.push((many ? "Their leases are valid, which does not prove that they are still running." : "Its lease is valid, which does not prove that it is still running.") + (waiting ? " If the work should be done by now, check on the holder, or ask for release." : ""));
 	}
-	if (!waiting) said.push("Nobody is in its queue.");
+	if (!waiting) said.push("Nobody is in its queue." + (page.paused_ms ? " Clients that arrived during the pause are not shown." : ""));
 	else if (!first) said.push(queue + ".");
 	else if (holders[0].shared && !first.shared) said.push(`${queue}. ${nameOf(first)} is first and needs exclusive access, so it waits until no holders remain. Later requests can't overtake it.`);
 	else said.push(`${queue}. ${waiting > 1 ? "The first one" : "It"} has waited for ${span(age(first, page, now))}.`);
@@ -118,11 +126,16 @@ function Bar({ past, rest }) {
 	</svg>`;
 }
 
-function Notices({ notices }) {
-	return html`<h3>Requested and forced releases in the last hour</h3><ul class="events">${notices.slice().reverse().map(n => html`<li>
+function Notices({ notices, holders }) {
+	const who = n => {
+		const holder = holders.find(c => c.holder == n.holder);
+		return html`<bdi>${holder ? nameOf(holder) : nameIn(n)}</bdi>`;
+	};
+	return html`<h3>The latest request or forced release for each holder</h3><ul class="events">${notices.slice().reverse().map(n => html`<li>
 		<span class="soft">${new Date(n.at).toLocaleTimeString()}</span>
-		<span><bdi>${n.by}</bdi> ${n.force ? html`<b class="bad">released it by force</b>` : "asked for release"}${n.why && html`: <bdi>${n.why}</bdi>`}</span>
-	</li>`)}</ul>`;
+		<span><bdi>${n.by}</bdi> ${n.force ? html`<b class="bad">took it by force</b> from ${who(n)}` : html`asked ${who(n)} for release`}${n.why && html`: <bdi>${n.why}</bdi>`}</span>
+	</li>`)}</ul>
+	<p class="foot">The store keeps one line for each of at most 16 holders, usually for an hour. A new action replaces that holder's line.</p>`;
 }
 
 // Dialog asks holders for release, or forces one. The request names the holders that the dialog
@@ -135,7 +148,11 @@ function Dialog({ name: key, force, holders, live, say, close }) {
 	useEffect(() => box.current.showModal(), []);
 
 	const [holder] = holders, action = force ? "Force release" : "Ask for release";
-	const obstacle = obstacleTo(holders, live);
+	const obstacle = obstacleTo(holders, live), when = whenGranted(live.page, live.now);
+	const type = ({ target }) => {
+		target.setCustomValidity(target.value.trim() ? "" : "Give a reason that is more than spaces.");
+		setWhy(target.value);
+	};
 
 	// The result also goes to the page, because the dialog may be closed before it comes.
 	const send = async event => {
@@ -169,14 +186,14 @@ function Dialog({ name: key, force, holders, live, say, close }) {
 				${holders.map(c => html`<dt>Holder</dt><dd><bdi>${nameOf(c)}</bdi><${Fields} label=${c.label}/></dd>`)}
 				${holders.length == 1 && html`<dt>ID</dt><dd class="key">${holder.holder.slice(holder.holder.lastIndexOf("/") + 1)}</dd>`}
 			</dl>
-			<p>${holder.done ? "This job has ended. If you release its key, it can run a second time immediately."
-				: deaf(holder) ? "The next client gets the key immediately. This holder is never notified, so make sure that it has stopped."
-				: holder.foreign ? "The next client gets the key immediately, and this holder is never notified. If its program stores the same value for each holder, pawl can't tell this one from the next."
-				: force ? "The next client in the queue gets the key immediately. This holder may keep working, and then only a fencing token stops its writes."
+			<p>${holder.done ? `This job has ended. If you release its key, it can run a second time ${when}.`
+				: deaf(holder) ? `The next client gets the key ${when}. This holder is never notified, so make sure that it has stopped.`
+				: holder.foreign ? `The next client gets the key ${when}, and this holder is never notified. If its program stores the same value for each holder, pawl can't tell this one from the next.`
+				: force ? `The next client in the queue gets the key ${when}. This holder may keep working, and then only a fencing token stops its writes.`
 				: `${holders.length > 1 ? "Each" : "The"} holder is notified at its next renewal, and decides when to release.`}
 				${holders.length > 16 && " A store keeps only 16 requests for a key, so only the first 16 are asked. To reach every holder, run pawl request-release --wait."}</p>
 			<label for="reason">Reason (shown to the holder)</label>
-			<input id="reason" required autocomplete="off" readonly=${busy} value=${why} onInput=${event => setWhy(event.target.value)}/>
+			<input id="reason" required autocomplete="off" readonly=${busy} value=${why} onInput=${type}/>
 			<p role="alert" class=${busy ? "soft" : "bad"}>${busy ? "The request was sent, and can't be cancelled. Waiting for the result…" : obstacle || failed}</p>
 			<div class="buttons">
 				<button type="button" onClick=${() => box.current.close()}>${busy || failed ? "Close" : "Cancel"}</button>

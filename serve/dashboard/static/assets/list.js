@@ -1,14 +1,17 @@
 // The table of the keys that are held.
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./preact.js";
-import { Age, age, count, hostOf, Left, left, modeOf, nameOf, span, Who } from "./claim.js";
-import { link, useLive, visible } from "./live.js";
+import { Age, age, count, hostOf, Left, left, modeOf, nameIn, span, Who } from "./claim.js";
+import { link, read, useLive, visible } from "./live.js";
+import { orderOf, remember, sorted } from "./order.js";
+import { Pause } from "./pause.js";
 
 const rows = 100; // locks are drawn at once, so that the page stays quick with thousands of them
 const holdersShown = 5; // of one lock; its own page has the others
 
 // useSearch completes the list of all locks for a search. If that list is incomplete, the server
 // also scans the whole store for the keys that begin with the text.
-export function useSearch(all, { prefix }, paused) {
+export function useSearch(all, where, paused) {
+	const prefix = searchOf(where);
 	const found = useLive(prefix && all.page?.more ? { prefix } : null, paused);
 	if (!found.page) return found.problem && !all.problem ? { ...all, problem: found.problem, status: found.status } : all;
 
@@ -25,21 +28,23 @@ export function useSearch(all, { prefix }, paused) {
 	};
 }
 
+const searchOf = ({ prefix = "" }) => prefix.trim(); // pasted text often has a space at its end
 const matches = (key, text) => key.toLowerCase().includes(text.toLowerCase());
 
 export function List({ where, go, live: { page, now, stale, problem }, store }) {
 	const [most, setMost] = useState(rows);
-	const [order, setOrder] = useState("key");
-	const { prefix = "", host } = where;
+	const order = orderOf(where), setOrder = sort => go({ ...where, sort: sort == "key" ? "" : sort }, true);
+	const prefix = searchOf(where), host = where.host;
 	useEffect(() => setMost(rows), [prefix, host]);
 
-	const locks = page && locksOf(page.locks, prefix, host).sort(orders[order]);
+	remember(page?.locks);
+	const locks = page && sorted(locksOf(page.locks, prefix, host), order);
 	const holds = stale ? "held" : "holds";
 	return html`
-		${host ? html`<p><a href="?">← All locks</a></p><h2 id="title" tabindex="-1">Held by <bdi>${visible(host)}</bdi></h2>`
+		${host ? html`<p><a href=${link({ sort: where.sort })}>← All locks</a></p><h2 id="title" tabindex="-1">Held by <bdi>${visible(host)}</bdi></h2>`
 			: html`<h2 id="title" tabindex="-1" class="unseen">Held locks</h2>`}
 		<${Search} where=${where} go=${go} found=${locks && locks.length}/>
-		${page && page.paused && !stale && html`<p class="quarantine" role="status">New locks wait, because ${page.paused}.</p>`}
+		${!stale && html`<${Pause} page=${page}/>`}
 		${(locks || !problem) && html`<section class="card">
 			${!locks ? html`<p class="empty">Loading…</p>`
 				: !locks.length ? html`<p class="empty">${page.more ? "This partial list has no lock" : host ? `${visible(host)} ${holds} no lock` : `Nobody ${holds} a lock`}${prefix && ` whose key contains “${visible(prefix)}”`}${store.prefixes && ", among the keys that you have access to"}.</p>`
@@ -60,21 +65,9 @@ function locksOf(claims, prefix, host) {
 	}
 	return [...byKey].map(([key, all]) => {
 		const holders = all.filter(c => !host || hostOf(c) == host);
-		return {
-			key, all, holders, waiting: all[0].waiting, next: all[0].next,
-			age: holders.reduce((most, c) => Math.max(most, c.age_ms), -1),
-			left: holders.reduce((least, c) => c.left_ms < 0 ? least : Math.min(least, c.left_ms), Number.MAX_VALUE),
-		};
+		return { key, all, holders, waiting: all[0].waiting, next: all[0].next };
 	}).filter(lock => lock.holders.length);
 }
-
-const byName = (a, b) => a.key < b.key ? -1 : 1;
-const orders = {
-	key: byName,
-	age: (a, b) => b.age - a.age || byName(a, b),
-	left: (a, b) => a.left - b.left || byName(a, b),
-	waiting: (a, b) => b.waiting - a.waiting || byName(a, b),
-};
 
 function Table({ locks, page, now, where, order, setOrder }) {
 	const head = (name, text, way) => html`<th role="columnheader" aria-sort=${order == name ? way : "none"}>
@@ -86,7 +79,7 @@ function Table({ locks, page, now, where, order, setOrder }) {
 			<th role="columnheader">Holder</th>
 			${head("age", "Held for", "descending")}
 			${head("left", "Lease left", "ascending")}
-			<th role="columnheader">Token</th>
+			<th role="columnheader" class="token">Token</th>
 			${head("waiting", "Waiting", "descending")}
 		</tr></thead>
 		${locks.map(lock => html`<${Lock} key=${lock.key} lock=${lock} page=${page} now=${now} where=${where}/>`)}
@@ -96,7 +89,7 @@ function Table({ locks, page, now, where, order, setOrder }) {
 // Lock has a row for each holder of a key. The key, its mode and its waiters stand once.
 function Lock({ lock, page, now, where }) {
 	const shown = lock.holders.slice(0, holdersShown), hidden = lock.holders.length - shown.length;
-	const height = shown.length + (hidden > 0), to = link({ prefix: where.prefix, key: lock.key });
+	const height = shown.length + (hidden > 0), to = link({ prefix: where.prefix, sort: where.sort, key: lock.key });
 	return html`<tbody role="rowgroup">
 		${shown.map((c, i) => {
 			const held = age(c, page, now);
@@ -137,7 +130,7 @@ function Search({ where, go, found }) {
 		clearTimeout(timer.current);
 		timer.current = setTimeout(() => {
 			if (prefix !== (where.prefix || "")) searched.current = prefix;
-			go({ ...where, prefix }, true);
+			go({ ...read(), prefix }, true);
 		}, 150);
 	};
 	return html`<form class="search" role="search" onSubmit=${event => event.preventDefault()}>
@@ -156,14 +149,14 @@ const reasons = {
 // Ended lists what ended otherwise than by a release, as far as this server has seen it.
 function Ended({ store }) {
 	const all = [...(store.lost || []), ...(store.forced || [])].sort((a, b) => a.ago_ms - b.ago_ms);
-	const who = e => html`<bdi>${nameOf({ label: e.holder.slice(0, e.holder.lastIndexOf("/")), holder: e.holder })}</bdi>`;
+	const who = e => html`<bdi>${nameIn(e)}</bdi>`;
 	return all.length > 0 && html`<section class="card">
-		<h3>Lost or force-released locks</h3>
+		<h3>Only what this server saw: losses of its HTTP holders, releases forced through it, and expired leases</h3>
 		<ul class="events">${all.map(e => html`<li>
 			<span class="soft">${span(e.ago_ms + performance.now() - store.at)} ago</span>
 			<a class="key" href=${link({ key: e.key })}><bdi>${visible(e.key)}</bdi></a>
 			<span>${e.reason == "forced" ? html`<bdi>${e.by || "somebody"}</bdi> took it from ${who(e)}${e.why && html`: <bdi>${e.why}</bdi>`}` : html`${who(e)} ${reasons[e.reason] || `lost it: ${e.reason}`}`}</span>
 		</li>`)}</ul>
-		<p class="foot">Seen by this server in the last ${span(store.since_ms)}.</p>
+		<p class="foot">It has run for ${span(store.since_ms)}. Other clients' locks are missing here if the store lost them in a restart, or if the CLI or another server forced them.</p>
 	</section>`;
 }

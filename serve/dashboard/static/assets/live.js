@@ -1,8 +1,8 @@
 // The state of the page: its URL, its data, and how old they are.
 import { useEffect, useRef, useState } from "./preact.js";
 
-// The URL says what the page shows: ?prefix=, ?host= or ?key=. All addresses are relative,
-// so that the page works under any path.
+// The URL says what the page shows: ?prefix=, ?host= or ?key=, and ?sort=. All addresses are
+// relative, so that the page works under any path.
 export const read = () => Object.fromEntries(new URLSearchParams(location.search));
 export const link = where => "?" + new URLSearchParams(Object.entries(where).filter(([, value]) => value));
 
