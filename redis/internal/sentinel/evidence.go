@@ -22,7 +22,8 @@ const (
 //   - All its replicas follow it, so none has been promoted. Some of them won't do, because they may
 //     be on its side of a partition.
 //   - A sentinel names it, and hears from at least half of the sentinels. Every failover needs a majority,
-//     and the sentinel that is in both would have announced the successor.
+//     and the sentinel that is in both would have announced the successor. If a partition has prevented
+//     that, and both halves name a master, only the earlier master is confirmed.
 //
 // Each alone would stop all locks when one replica is dead, or when the sentinels are unreachable.
 type evidence struct {
@@ -62,7 +63,8 @@ func (e *evidence) noteSentinel(v sentinelView, asked time.Time) bool {
 	all := 1 + len(v.peers)
 	hearsMajority := 2*inContact > all
 	hearsHalf := 2*inContact == all && all >= e.listed // otherwise a forgotten sentinel may give the others a majority
-	if !hearsMajority && !hearsHalf {
+	halfSuffices := hearsHalf && !v.mayHaveRival       // the others may have voted, but missed the result
+	if !hearsMajority && !halfSuffices {
 		return false
 	}
 	e.confirm(v.master, asked)

@@ -2,10 +2,13 @@ package sentinel
 
 import (
 	"fmt"
+	"io"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/pawlock/pawl/redis/internal/resp"
+	"github.com/pawlock/pawl/storeurl"
 )
 
 const (
@@ -53,6 +56,39 @@ func TestHalfIsTooFewForASentinelThatKnowsFewerThanTheURL(t *testing.T) {
 		e := evidence{listed: listed}
 		if got := e.noteSentinel(oneOfTwo, asked); got != want {
 			t.Errorf("%d listed: got trust: %t, want %t", listed, got, want)
+		}
+	}
+}
+
+// A partition can begin between the election of a leader and its announcement of the new master.
+func TestHalfIsTooFewUntilTheOtherServersAreKnownAsReplicas(t *testing.T) {
+	array := func(items ...string) string { return fmt.Sprintf("*%d\r\n%s", len(items), strings.Join(items, "")) }
+	words := func(all ...string) string {
+		for i, w := range all {
+			all[i] = fmt.Sprintf("$%d\r\n%s\r\n", len(w), w)
+		}
+		return array(all...)
+	}
+	for _, test := range []struct {
+		name, replicas string
+		want           bool
+	}{
+		{"a replica has died", array(words("runid", "a", "role-reported", "slave")), true},
+		{"the earlier master is silent", array(words("runid", "", "role-reported", "slave")), false},
+		{"it still is a master", array(words("runid", "a", "role-reported", "master")), false},
+		{"the sentinel hides the replicas", "-NOPERM\r\n", false},
+	} {
+		responses := words() + test.replicas + array(words("ip", "10.0.0.1")) + words("10.0.0.2", "6379")
+		conn := struct {
+			io.Reader
+			io.Writer
+		}{strings.NewReader(responses), io.Discard}
+		view, err := askSentinel(conn, &storeurl.URL{Path: "m"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := new(evidence).noteSentinel(view, asked); got != test.want {
+			t.Errorf("%s: got trust: %t, want %t", test.name, got, test.want)
 		}
 	}
 }

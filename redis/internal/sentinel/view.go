@@ -3,6 +3,7 @@ package sentinel
 import (
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"time"
 
@@ -18,6 +19,9 @@ type sentinelView struct {
 	peers    []peer   // the other sentinels
 
 	listsReplicas, listsPeers bool // false if the sentinel has refused that command
+
+	// mayHaveRival says that a listed replica may be a master, such as the one that a failover has replaced.
+	mayHaveRival bool
 }
 
 // A peer is a sentinel, as another sentinel sees it.
@@ -53,10 +57,17 @@ func askSentinel(conn io.ReadWriter, u *storeurl.URL) (sentinelView, error) {
 	for _, replica := range replicas.Items {
 		v.replicas = append(v.replicas, addressOf(replica))
 	}
+	v.mayHaveRival = replicas.Refused || slices.ContainsFunc(replicas.Items, mayBeMaster)
 	for _, p := range peers.Items {
 		v.peers = append(v.peers, readPeer(p))
 	}
 	return v, nil
+}
+
+// mayBeMaster reports whether an entry of SENTINEL REPLICAS has yet to say that it is a replica. A failover
+// erases the run IDs, and the sentinel assumes the role until that server responds.
+func mayBeMaster(entry resp.Reply) bool {
+	return entry.Field("runid").Text == "" || entry.Field("role-reported").Text != "slave"
 }
 
 // readPeer parses an entry of SENTINEL SENTINELS.

@@ -74,7 +74,7 @@ func (w *witness) confirm(ctx context.Context, master string, sent time.Time) er
 func (w *witness) doubt(ctx context.Context, master string) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	err := fmt.Errorf("the master %s may have been replaced: neither half of the sentinels nor all of its replicas confirm it", master)
+	err := fmt.Errorf("the master %s may have been replaced: neither enough sentinels nor all of its replicas confirm it", master)
 	if w.refused {
 		err = fmt.Errorf("%w: give the sentinels' user +sentinel|sentinels and +sentinel|replicas, or accept two holders with quarantine=off", err)
 	}
