@@ -190,8 +190,10 @@ func TestAWaiterHoldsBackAfterLostWrites(t *testing.T) {
 		{"deleted, and a newcomer tries", 1, writer, 36 * s, func(l *lossScene) {
 			l.empty()
 			time.Sleep(6 * s)
-			if _, err := writer(l.client(new(atomic.Bool))).TryAcquire(l.t.Context()); !errors.Is(err, pawl.ErrHeld) {
+			lease, err := writer(l.client(new(atomic.Bool))).TryAcquire(l.t.Context())
+			if !errors.Is(err, pawl.ErrHeld) {
 				l.t.Errorf("the newcomer: got %v, want ErrHeld", err)
+				_ = lease.Release(l.t.Context()) // otherwise the waiter would never finish
 			}
 		}},
 		{"renewals are lost, and the holder is cut off", 1, writer, 36 * s, func(l *lossScene) {
