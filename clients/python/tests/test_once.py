@@ -3,8 +3,10 @@
 import asyncio
 import time
 import unittest
+from unittest import mock
 
 from pawlock import LockHeldError, MemoryClient, OverrunError
+from pawlock._claim import Claim
 
 
 class Once(unittest.TestCase):
@@ -16,6 +18,25 @@ class Once(unittest.TestCase):
         job = self.client.once("job", 12 * 3600)
         self.client.resume(job.acquire().detach()).release()
         self.assertAlmostEqual(job.holders()[0].left, 11 * 3600, delta=600)
+
+    def test_a_task_that_has_waited_for_a_holder_is_not_late(self):
+        holder = self.client.mutex("job").acquire()
+        bodies, make_body = [], Claim._acquire_body
+
+        def short_poll(claim, wait):
+            bodies.append(make_body(claim, min(wait, 0.05)))
+            return bodies[-1]
+
+        async def wait_behind_holder():
+            waiter = asyncio.ensure_future(self.client.once("job", 3600, wait=600).acquire_async())
+            while len(bodies) < 3 and not waiter.done():
+                await asyncio.sleep(0.01)
+            await asyncio.to_thread(holder.release)
+            return await waiter
+
+        with mock.patch.object(Claim, "_acquire_body", short_poll):
+            asyncio.run(wait_behind_holder()).release()
+        self.assertNotIn("late_ms", bodies[-1])
 
     def test_a_skip_behind_an_overdue_run_is_an_error_unless_max_hold_allows_the_run(self):
         self.client.once("job", 0.01, ttl=3600).acquire()
