@@ -13,12 +13,11 @@ import (
 
 // A Notice is a message to the holder of a lock:
 //
-//	Force bool      // true for a forced release, false for a release request
-//	By    string    // the sender's Options.Label
-//	Why   string    // the reason that the sender gave
-//	At    time.Time // when it was sent, by the store's clock
-//
-// In [State].Notices, its field Holder is the ID of the holder that it was sent to.
+//	Force  bool      // true for a forced release, false for a release request
+//	By     string    // the sender's Options.Label
+//	Why    string    // the reason that the sender gave
+//	At     time.Time // when it was sent, by the store's clock
+//	Holder string    // only in State.Notices: the ID of the holder that it was sent to
 type Notice = driver.Notice
 
 // AskRelease asks the holders of key to release it. Each holder is notified at its next
