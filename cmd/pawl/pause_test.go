@@ -12,7 +12,7 @@ func TestLsAndShowExplainAPauseOfRedis(t *testing.T) {
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	url := "redis://" + server.Addr
 	expectOnRedis(t, url, "run -n k -- true", 0)
-	server.Pause(time.Hour)
+	server.Pause(time.Hour - time.Second) // the time left is rounded up
 
 	const howLong, why = "in quarantine for 5", "has lost writes"
 	expectOnRedis(t, url, "ls", 0, howLong, why)
