@@ -152,7 +152,7 @@ func TestPictures(t *testing.T) {
 			}
 			p.pictures(picture.name)
 			if picture.name == "few" {
-				p.do(chromedp.EmulateViewport(1200, 520, chromedp.EmulateScale(2)))
+				p.do(chromedp.EmulateViewport(1200, 550, chromedp.EmulateScale(2)))
 				p.picture("dashboard", "light")
 			}
 		})
