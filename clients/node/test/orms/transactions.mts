@@ -182,8 +182,7 @@ test("a call notices that another one has replaced its transaction on a shared c
     await new Promise((begun) => {
       other = client.mutex("other").transaction(db, "postgres", () => new Promise<void>((resolve) => begun(resume = resolve)));
     });
-  }), /has ended inside the work/);
-  resume();
+  }).finally(() => resume()), /has ended inside the work/);
   await assert.rejects(other!, /has ended inside the work/);
   assert.equal(await committed(), 0);
 });
