@@ -55,7 +55,8 @@ type listing struct {
 	More  bool    `json:"more"`
 	Age   int64   `json:"age_ms"`
 
-	shownPause
+	Paused    string `json:"paused,omitempty"` // this and the next field are those of a shownPause
+	PauseLeft int64  `json:"paused_ms,omitempty"`
 }
 
 // json encodes v as a [listing], in chunks to be written in order. The claims are already encoded,
@@ -66,7 +67,7 @@ func (v view) json() [][]byte {
 	for _, s := range v {
 		paused = cmp.Or(paused, s.paused)
 	}
-	empty, _ := json.Marshal(listing{Locks: []claim{}, More: more, Age: v.age(), shownPause: paused}) // can't fail
+	empty, _ := json.Marshal(listing{Locks: []claim{}, More: more, Age: v.age(), Paused: paused.Text, PauseLeft: paused.Left}) // can't fail
 	end := bytes.IndexByte(empty, ']')
 	text := [][]byte{empty[:end]}
 	for _, s := range v {
