@@ -39,6 +39,9 @@ func durability() []check {
 			s.b.refuse(waiter)
 
 			s.store.Forget(key)
+			if _, err := s.b.try(waiter); err == nil { // it may fail, as on NATS, which has lost its bucket too
+				s.Fatalf("Acquire of %q by a waiter, after the store lost the holder's record: got a grant", key)
+			}
 			s.b.refuse(waiter)
 			newcomer := s.process("new")
 			newcomer.refuse(newcomer.mutex(key))
