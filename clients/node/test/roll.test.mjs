@@ -30,7 +30,7 @@ function scene(t, { sharded = false, home = () => "" } = {}) {
       const master = `${s.master}:1`;
       const mustLook = ![master, ""].includes(greeting.known) && greeting.checked !== master;
       const checkedIn = { kind: "checkedIn", master, ticket: s.master, now: 1, born: 1, pause: s.pause };
-      return respond("register", request, mustLook ? { kind: "look", master, intact: true } : checkedIn);
+      return respond("register", request, mustLook ? { kind: "look", master, intact: true, removed: s.removed } : checkedIn);
     },
     heartbeat(request, ticket) {
       s.heartbeats.push(s.now);
@@ -81,6 +81,16 @@ for (const [name, lockHome, found, lost] of [
     await s.acquire();
     s.found = found;
     assert.deepEqual([(await s.replace()).lost, s.told], [lost, lost ? ["k"] : []]);
+  });
+}
+
+for (const removed of [false, true]) {
+  test(`a heartbeat ${removed ? "that only the times show vouches for no" : "on the roll vouches for a"} lease`, async (t) => {
+    const s = scene(t);
+    await s.acquire();
+    await s.pass(2000);
+    s.removed = removed;
+    assert.equal((await s.replace()).lost, removed);
   });
 }
 

@@ -32,6 +32,7 @@ type fakeMaster struct {
 	lookupDelay time.Duration // on top of that
 	refuses     bool          // requests fail at once
 	gone        bool          // requests and dials hang
+	removed     bool          // it takes the client for purged
 }
 
 func (f *fakeStore) become(m fakeMaster) {
@@ -65,7 +66,7 @@ func (f *fakeStore) Register(ctx context.Context, _ uint16, g Greeting) (Reply, 
 		return Reply{}, err
 	}
 	if !slices.Contains([]string{"", m.id}, g.Known) && g.Checked != m.id {
-		return Reply{Master: m.id, Look: true, Intact: true}, nil
+		return Reply{Master: m.id, Look: true, Intact: true, Removed: m.removed}, nil
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -161,6 +162,20 @@ func TestAClientFindsANewMasterWithinItsGrace(t *testing.T) {
 					t.Errorf("got the check-in %+v, want the report of a loss", g)
 				}
 			})
+		})
+	}
+}
+
+// After a step back of the clock, a master can take a lost entry for a purged one.
+func TestOnlyAHeartbeatThatIsOnTheRollVouchesForALease(t *testing.T) {
+	for removed, want := range map[bool]string{false: "", true: ReportLost} {
+		withLease(t, lease(30*s), func(t *testing.T, f *fakeStore, r *Client) {
+			time.Sleep(2 * s)
+			f.become(fakeMaster{id: "b", removed: removed})
+			time.Sleep(1 * s)
+			if g, ok := f.checkIn("b"); !ok || g.Report != want {
+				t.Errorf("removed is %v: got the check-in %+v, want the report %q", removed, g, want)
+			}
 		})
 	}
 }

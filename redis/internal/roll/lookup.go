@@ -13,13 +13,13 @@ import (
 const concurrentLookups = 64
 
 // lookForLeases finds out which of the client's leases a new or flushed master lacks, tells their
-// holders, and notes the result in g. intact says that the master has the client's last heartbeat.
-func (r *Client) lookForLeases(ctx context.Context, g *registration, master string, intact bool) error {
+// holders, and notes the result in g.
+func (r *Client) lookForLeases(ctx context.Context, g *registration, reply Reply) error {
 	s := g.session
 	r.mu.Lock()
 	s.Suspend()
 	vouched, oldHome := s.Vouched, s.home
-	if !intact {
+	if !reply.Intact || reply.Removed { // after a step back of the clock, a lost entry can pass for a removed one
 		vouched = 0
 	}
 	doubted := r.ledger.Doubt(vouched, r.now())
@@ -27,9 +27,9 @@ func (r *Client) lookForLeases(ctx context.Context, g *registration, master stri
 
 	doubted = r.onMaster(ctx, doubted, s, oldHome)
 	gone := doubted // without its last heartbeat, the master pauses anyway, and a renewal says as much as a lookup
-	if intact {
+	if reply.Intact {
 		var err error
-		id, _, _ := strings.Cut(master, ":")
+		id, _, _ := strings.Cut(reply.Master, ":")
 		if gone, err = r.missing(ctx, g, doubted, id); err != nil {
 			return err
 		}
@@ -42,7 +42,7 @@ func (r *Client) lookForLeases(ctx context.Context, g *registration, master stri
 	}
 	r.mu.Unlock()
 
-	g.checked = master
+	g.checked = reply.Master
 	for _, c := range gone {
 		g.report = ReportLost
 		g.toldNow = g.toldNow || c.outlastsPause

@@ -123,7 +123,7 @@ func (r *Client) register(ctx context.Context, g *registration) error {
 			r.checkIn(ctx, g.session, args, sent, reply)
 			return nil
 		}
-		if err := r.lookForLeases(ctx, g, reply.Master, reply.Intact); err != nil {
+		if err := r.lookForLeases(ctx, g, reply); err != nil {
 			return err
 		}
 	}

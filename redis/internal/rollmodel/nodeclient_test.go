@@ -288,7 +288,7 @@ func (c *nodeClient) askRoll(ctx context.Context, r nodeRequest) (any, error) {
 
 func greetingResponse(r roll.Reply) object {
 	if r.Look {
-		return object{"kind": "look", "master": r.Master, "intact": r.Intact}
+		return object{"kind": "look", "master": r.Master, "intact": r.Intact, "removed": r.Removed}
 	}
 	response := object{"kind": "checkedIn", "master": r.Master, "ticket": r.Ticket, "now": r.Now, "born": r.Born}
 	if r.Pause.Why != "" {

@@ -120,7 +120,7 @@ func (s *server) recordGreeting(g roll.Greeting, r roll.Reply) {
 	}
 	want := words(1, r.Now, r.Master, r.Ticket, r.Born, earliest, latest, r.Pause.Why)
 	if r.Look {
-		want = words(2, r.Now, r.Master, digit(r.Intact))
+		want = words(2, r.Now, r.Master, digit(r.Intact), digit(r.Removed))
 	}
 	args := words(2, "marker", "roll", g.Known, g.Seen, g.Ago.Microseconds(), g.Longest.Microseconds(), g.Entry, g.Next, g.Checked, g.Report, g.Met)
 	s.record("greet", args, noLock, want)

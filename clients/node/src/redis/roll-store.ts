@@ -27,7 +27,7 @@ class ScriptRollStore implements RollStore {
     const args = [known, seen, Math.floor(agoMs * 1000), longestMs * 1000, entry, next, checked, lost ? "lost" : "", met];
     const [code, time, master, ...rest] = list(request, await this.runner.run(request, "greet", this.#keys(request.slot), args));
     if (code === CODE.nameless) return { kind: "nameless" };
-    if (code === CODE.look) return { kind: "look", master: String(master), intact: rest[0] === 1 };
+    if (code === CODE.look) return { kind: "look", master: String(master), intact: rest[0] === 1, removed: rest[1] === 1 };
     if (code !== CODE.checkedIn) unreadable(request);
 
     const [stamp, bornAt, earliest, latest, why] = rest;

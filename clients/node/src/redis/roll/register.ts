@@ -31,7 +31,7 @@ export async function register(sessions: Sessions, session: Session, request: Re
     if (reply.kind === "checkedIn") return checkIn(sessions, session, greeting, sent, reply);
 
     checked = reply.master;
-    lost = lost.concat(await lookForLeases(sessions, session, request, idOf(checked), reply.intact));
+    lost = lost.concat(await lookForLeases(sessions, session, request, reply));
   }
   throw keepsBeingReplaced(request, false);
 }
@@ -55,16 +55,17 @@ function checkIn(sessions: Sessions, session: Session, greeting: Greeting, sent:
   sessions.home(session.home).met = `${idOf(master)}:${reply.born}`;
 }
 
-/**
- * Returns the leases that the master id lacks, and tells their holders. intact says that the master has the client's last
- * heartbeat.
- */
-async function lookForLeases(sessions: Sessions, session: Session, request: Request, id: string, intact: boolean): Promise<Entry[]> {
+/** Returns the leases that the master of reply lacks, and tells their holders. */
+async function lookForLeases(sessions: Sessions, session: Session, request: Request, reply: Reply & { kind: "look" }): Promise<Entry[]> {
   const { store, ledger } = sessions;
+  const { intact, removed } = reply;
+  const id = idOf(reply.master);
   session.suspend();
+  // After a step back of the clock, a lost entry can pass for a removed one.
+  const vouched = intact && !removed ? session.vouched : -Infinity;
   // The slot map may be changing, so a lease is left out only if both the old map and the new one put it elsewhere.
   const newHome = store.home(session.slot);
-  const doubted = ledger.doubt(intact ? session.vouched : -Infinity, now())
+  const doubted = ledger.doubt(vouched, now())
     .filter(({ home, slot }) => home === session.home || store.home(slot) === newHome);
 
   // Without its last heartbeat, the master pauses anyway, and a renewal says as much as a lookup.

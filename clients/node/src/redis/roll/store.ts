@@ -52,8 +52,11 @@ export interface Greeting {
 export type Reply =
   /** The server has no ID, so there is no quarantine. */
   | { kind: "nameless" }
-  /** The client must first look up its leases. If intact is set, the master has all that it wrote until its last heartbeat. */
-  | { kind: "look"; master: string; intact: boolean }
+  /**
+   * The client must first look up its leases. If intact is set, the master has all that it wrote until its last heartbeat.
+   * If removed is set too, only the times say so, because the client's entry is gone.
+   */
+  | { kind: "look"; master: string; intact: boolean; removed: boolean }
   /** now and born are the server's times, in microseconds. The pause counts from the reply. */
   | { kind: "checkedIn"; master: string; ticket: string; now: number; born: number; pause?: Pause };
 
