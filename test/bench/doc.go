@@ -5,12 +5,12 @@
 //
 //	make bench-peers
 //
-// prints the tables of docs/reference/performance.md, and
+// compares them on every store, and
 //
 //	make bench-growth
 //
 // shows what a lock of pawl costs the more waiters, keys and processes there are.
-// That page has the other commands too. Without their flags
+// docs/reference/performance.md has the results, and the other commands. Without their flags
 // the tests are a short run that shows that everything works, and no measurement.
 //
 // It is a module of its own outside go.work, so that the libraries it compares
