@@ -59,12 +59,12 @@ class Call<T> {
   readonly #what: string;
   // A setting or a savepoint with this name disappears when its transaction ends, which reveals an early commit or rollback.
   // The token tells it from that of another call, in case the two share a connection.
-  readonly #marker: string;
+  readonly #canary: string;
 
   constructor(private readonly held: Held, private readonly members: Member[], private readonly dialect: Dialect, private readonly work: Work<T>) {
     this.#leases = held instanceof Leases ? held.leases : [held];
     this.#what = `transaction on ${members.map(({ key }) => JSON.stringify(key)).join(", ")}`;
-    this.#marker = `pawl_fence_${this.#leases[0]?.token}`;
+    this.#canary = `pawl_fence_${this.#leases[0]?.token}`;
   }
 
   async run(target: Database | Sqlite): Promise<T> {
@@ -98,7 +98,7 @@ class Call<T> {
     const { execute } = executorOf(fenced);
     if (this.dialect === "postgres") await execute(this.#markAndLimit(database));
     for (const lease of this.#leases) await lease.fence(fenced, this.dialect); // They are sorted, so two calls can't deadlock here.
-    if (this.dialect === "mysql") await execute(`SAVEPOINT ${this.#marker}`);
+    if (this.dialect === "mysql") await execute(`SAVEPOINT ${this.#canary}`);
 
     const result = await this.#callWork(tx);
     if (Array.isArray(result)) await settleOrThrow(result);
@@ -106,10 +106,10 @@ class Call<T> {
 
     // After a failed statement, PostgreSQL rejects this one, whereas COMMIT would silently roll back.
     if (this.dialect === "postgres") {
-      const marker = findValue(await execute("SELECT current_setting('pawl.fenced', true) AS mark"));
-      if (marker !== this.#marker) throw this.#endedEarly();
+      const canary = findValue(await execute("SELECT current_setting('pawl.fenced', true) AS mark"));
+      if (canary !== this.#canary) throw this.#endedEarly();
     } else {
-      await Promise.resolve(execute(`RELEASE SAVEPOINT ${this.#marker}`)).catch((error: unknown) => this.#rethrowOfRelease(error));
+      await Promise.resolve(execute(`RELEASE SAVEPOINT ${this.#canary}`)).catch((error: unknown) => this.#rethrowOfRelease(error));
     }
 
     this.#beginCommit();
@@ -121,7 +121,7 @@ class Call<T> {
     db.exec("BEGIN IMMEDIATE");
     try {
       for (const lease of this.#leases) void lease.fence(db, "sqlite");
-      db.exec(`SAVEPOINT ${this.#marker}`);
+      db.exec(`SAVEPOINT ${this.#canary}`);
 
       const result = this.#callWork(db);
       const values: unknown[] = Array.isArray(result) ? result : [result];
@@ -129,7 +129,7 @@ class Call<T> {
       refuseLazyResult(result);
 
       try {
-        db.exec(`RELEASE SAVEPOINT ${this.#marker}`);
+        db.exec(`RELEASE SAVEPOINT ${this.#canary}`);
       } catch (error) {
         this.#rethrowOfRelease(error);
       }
@@ -143,12 +143,12 @@ class Call<T> {
     }
   }
 
-  /** Returns the first statement on PostgreSQL. Its marker is a setting, because a savepoint would cost a subtransaction. */
+  /** Returns the first statement on PostgreSQL. Its canary is a setting, because a savepoint would cost a subtransaction. */
   #markAndLimit({ crashesOnClose }: Database): string {
     const ttlMs = this.members.reduce((longest, { usual }) => Math.max(longest, usual.ttlMs), 0);
     const maxHoldMs = this.members.reduce((shortest, { usual }) => Math.min(shortest, usual.maxHoldMs), Infinity);
     const timeouts = setTimeouts(crashesOnClose ? Infinity : maxHoldMs);
-    return `SELECT set_config('pawl.fenced', '${this.#marker}', true) || ${setKeepalives(ttlMs)} || ${timeouts} AS mark`;
+    return `SELECT set_config('pawl.fenced', '${this.#canary}', true) || ${setKeepalives(ttlMs)} || ${timeouts} AS mark`;
   }
 
   #callWork(tx: unknown): T | PromiseLike<T> {

@@ -15,7 +15,7 @@ HANDLE = "pawl1." + base64.urlsafe_b64encode(b'{"k":"k","f":7,"w":1,"c":1}').dec
 RESUME_KEY = "pawl-resumed/3c779931111cefffc0b69a9194f79dd8"  # as in Go's TestTheKeyOfAResumeLock
 FIELDS = {"k": "k", "f": 7, "w": 1, "c": 1, "i": f"web/{'0' * 32}.1", "t": 30 * 10**9}
 FULL_HANDLE = "pawl1." + base64.urlsafe_b64encode(json.dumps(FIELDS).encode()).decode().rstrip("=")
-MARKER = GRANT["handle"]
+RESUME_LOCK = GRANT["handle"]
 PAUSED = {"error": "Redis is in quarantine", "paused_ms": 30_000}
 
 
@@ -56,8 +56,8 @@ class ResumeLock(Stage):
         self.assertEqual(
             [(body["key"], body["ttl_ms"]) for body in self.sent["acquire"]], [(RESUME_KEY, 30_000)]
         )
-        self.assertEqual(self.handles("renew"), [MARKER, FULL_HANDLE] * 2)
-        self.assertEqual(self.handles("release"), [FULL_HANDLE, MARKER])
+        self.assertEqual(self.handles("renew"), [RESUME_LOCK, FULL_HANDLE] * 2)
+        self.assertEqual(self.handles("release"), [FULL_HANDLE, RESUME_LOCK])
 
     def test_a_held_resume_lock_leaves_the_lock_alone(self):
         self.script("acquire", (0, 423, {}))
@@ -102,7 +102,7 @@ class ResumeLock(Stage):
     def test_close_releases_it_after_the_lock(self):
         self.client.resume(FULL_HANDLE)
         self.client.close()
-        self.assertEqual(self.handles("release"), [FULL_HANDLE, MARKER])
+        self.assertEqual(self.handles("release"), [FULL_HANDLE, RESUME_LOCK])
 
     async def test_a_cancelled_resume_releases_only_the_resume_lock(self):
         go = threading.Event()
@@ -114,7 +114,7 @@ class ResumeLock(Stage):
         with self.assertRaises(asyncio.CancelledError):
             await task
         eventually(lambda: self.sent["release"])
-        self.assertEqual(self.handles("release"), [MARKER])
+        self.assertEqual(self.handles("release"), [RESUME_LOCK])
 
 
 class Pause(Stage):
@@ -134,12 +134,12 @@ class Pause(Stage):
     def test_a_resume_keeps_the_lock_alive_until_the_pause_ends(self):
         self.pause(13)
         self.client.resume(FULL_HANDLE)
-        self.assertEqual(self.renewed(), [FULL_HANDLE] * 13 + [MARKER, FULL_HANDLE])
+        self.assertEqual(self.renewed(), [FULL_HANDLE] * 13 + [RESUME_LOCK, FULL_HANDLE])
 
     async def test_so_does_resume_async(self):
         self.pause(13)
         await self.client.resume_async(FULL_HANDLE)
-        self.assertEqual(self.renewed(), [FULL_HANDLE] * 13 + [MARKER, FULL_HANDLE])
+        self.assertEqual(self.renewed(), [FULL_HANDLE] * 13 + [RESUME_LOCK, FULL_HANDLE])
 
     def test_a_resume_gives_up_after_the_longest_pause(self):
         self.pause(20)
