@@ -42,6 +42,19 @@ func Migration(d Dialect) string {
 	return statements[d].table
 }
 
+// These are the two halves of PostgreSQL's raise. A WHERE clause may stand between them.
+const (
+	postgresInsert = `INSERT INTO pawl_fence AS f (resource, lock_name, exclusive, shared)
+SELECT convert_from($1, getdatabaseencoding()), convert_from($2, getdatabaseencoding()), $3::bigint, $4::bigint
+`
+	postgresOnConflict = `ON CONFLICT (resource) DO UPDATE SET
+	exclusive = CASE WHEN f.lock_name = excluded.lock_name AND f.exclusive <= excluded.exclusive AND f.shared <= excluded.exclusive
+		THEN excluded.exclusive ELSE f.exclusive END,
+	shared = CASE WHEN f.lock_name = excluded.lock_name AND f.exclusive <= excluded.shared
+		THEN greatest(f.shared, excluded.shared) ELSE f.shared END
+RETURNING encode(convert_to(lock_name, getdatabaseencoding()), 'hex'), exclusive, shared`
+)
+
 // statements holds the SQL of each dialect. The parameters of raise are the resource, the lock
 // name, an exclusive token number and a shared token number. One of the two numbers is 0. Names are
 // sent as bytes, so that no setting of the connection can alter them.
@@ -68,14 +81,7 @@ var statements = map[Dialect]struct {
 	shared    bigint NOT NULL                        -- and of those who shared it
 );
 `,
-		raise: `INSERT INTO pawl_fence AS f (resource, lock_name, exclusive, shared)
-VALUES (convert_from($1, getdatabaseencoding()), convert_from($2, getdatabaseencoding()), $3, $4)
-ON CONFLICT (resource) DO UPDATE SET
-	exclusive = CASE WHEN f.lock_name = excluded.lock_name AND f.exclusive <= excluded.exclusive AND f.shared <= excluded.exclusive
-		THEN excluded.exclusive ELSE f.exclusive END,
-	shared = CASE WHEN f.lock_name = excluded.lock_name AND f.exclusive <= excluded.shared
-		THEN greatest(f.shared, excluded.shared) ELSE f.shared END
-RETURNING encode(convert_to(lock_name, getdatabaseencoding()), 'hex'), exclusive, shared`,
+		raise: postgresInsert + postgresOnConflict,
 		lock: `SELECT encode(convert_to(lock_name, getdatabaseencoding()), 'hex') FROM pawl_fence
 WHERE resource = convert_from($1, getdatabaseencoding()) COLLATE "C"`,
 	},

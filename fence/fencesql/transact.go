@@ -36,8 +36,8 @@ import (
 // The lock must be exclusive, or Transact returns [pawl.ErrInvalid]. Inside another transaction of a
 // guard on the same database it returns [fence.ErrNested]: use [Guard.TransactMulti] instead.
 //
-// PostgreSQL ends the transaction if this machine is unreachable for the lock's TTL, or for 30 seconds
-// if that is longer. It also ends one that outlasts [pawl.Options].MaxHold.
+// PostgreSQL ends the transaction if this machine becomes unreachable between two statements, after the
+// lock's TTL, and at least 30 seconds. It also ends one that outlasts [pawl.Options].MaxHold.
 func (g *Guard) Transact(ctx context.Context, lock *pawl.Lock, work func(ctx context.Context, tx *sql.Tx) error) error {
 	return g.database().transact(ctx, lock, work)
 }
@@ -175,18 +175,17 @@ func validate(leases pawl.MultiLease) error {
 
 // fenceAndWork does everything between the begin and the commit. If it returns nil, tx may commit.
 func (c *call[Tx]) fenceAndWork(ctx context.Context, leases pawl.MultiLease, handle Tx, tx transaction) error {
+	upsert, guarded := statements[c.dialect].raise, unlessEndedEarly
 	if c.dialect == PostgreSQL {
-		if err := tx.Exec(ctx, limitsSQL(leases)); err != nil {
-			return err
-		}
+		upsert, guarded = openingUpsert(leases), unlessCanaryIsGone
 	}
 	for _, lease := range leases { // they are sorted by key, so two transactions can't deadlock here
-		if err := check(ctx, tx, c.dialect, lease.Key(), lease.Token()); err != nil {
+		if err := checkWith(ctx, tx, c.dialect, upsert, lease.Key(), lease.Token()); err != nil {
 			return err
 		}
 	}
 
-	err := unlessEndedEarly(ctx, tx, c.dialect, leases[0].Key(), func() error {
+	err := guarded(ctx, tx, c.dialect, leases[0].Key(), func() error {
 		if err := leases.Check(0); err != nil { // the wait for a connection or a row may have outlasted a lease
 			return err
 		}

@@ -29,6 +29,36 @@ func TestTheTransactionSamplesBehindPgBouncer(t *testing.T) {
 	})
 }
 
+// Pgpool sends a first SELECT to the standby, and passes on the standby's response to a commit.
+func TestTheTransactionSamplesBehindPgpool(t *testing.T) {
+	t.Parallel()
+	primary := testserver.StartPostgres(t)
+	source := "postgres://postgres@" + primary.Addr + "/postgres"
+	db, err := sql.Open("pgx", source)
+	must(t, err)
+	defer db.Close()
+	createSampleTables(t, db, "account/1")
+	pgpool := testserver.StartPgpool(t, primary, testserver.StartStandby(t, primary))
+	source = strings.Replace(source, primary.Addr, pgpool.Addr, 1)
+	redis := testserver.StartRedis(t, testserver.RedisOptions{})
+
+	for _, sample := range slices.Concat(goTransactions(), nodeTransactions(), pythonTransactions("python-transactions")) {
+		if sample.key != "account/1" {
+			continue
+		}
+		t.Run(sample.name, func(t *testing.T) {
+			r := startCaller(t, sample, db, source, redis, "")
+			for order, want := range map[string]outcome{"printed": committed, "careless": failed} {
+				const commits = "SELECT count(*) FROM commits"
+				before := r.number(commits)
+				if got := (outcome{r.ask(order), r.number(commits) - before}); got != want {
+					t.Errorf("%s: got %+v, want %+v", order, got, want)
+				}
+			}
+		})
+	}
+}
+
 func TestPythonTransactions(t *testing.T) {
 	t.Parallel()
 	testPythonTransactions(t, "python-transactions", emptyDatabases(t))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -159,8 +160,16 @@ func TestACommitThatPostgresRefusesReturnsTheDriversError(t *testing.T) {
 			defer run("SELECT (1/0)::text") // the work ignores this error
 			return insert(ctx, run)
 		})
-		if !errors.Is(err, pgx.ErrTxCommitRollback) {
-			t.Errorf("after a caught error: got %v, want ErrTxCommitRollback", err)
+		if refusal, ok := err.(*pgconn.PgError); !ok || refusal.Code != "25P02" {
+			t.Errorf("after a caught error: got %#v, want the driver's error", err)
+		}
+
+		err = rig.transact(t.Context(), lock, func(ctx context.Context, run runner) error {
+			defer run("ROLLBACK")
+			return insert(ctx, run)
+		})
+		if err == nil || !strings.Contains(err.Error(), "ended inside the work") {
+			t.Errorf("after a rollback in the work: got %v, want an error that says so", err)
 		}
 		if rows := rig.count(t, "entry"); rows != 0 {
 			t.Errorf("got %d rows, want none", rows)
@@ -191,7 +200,8 @@ func TestAnInterruptedTransactionOnPostgresCommitsNothing(t *testing.T) {
 
 func TestTransactLimitsOnlyItsOwnTransaction(t *testing.T) {
 	const settings = `SELECT string_agg(current_setting(name), ' ' ORDER BY n) FROM unnest(ARRAY['tcp_keepalives_idle',
-'tcp_keepalives_interval', 'tcp_keepalives_count', 'idle_in_transaction_session_timeout', 'lock_timeout']) WITH ORDINALITY AS s (name, n)`
+'tcp_keepalives_interval', 'tcp_keepalives_count', 'idle_in_transaction_session_timeout', 'lock_timeout',
+'tcp_user_timeout']) WITH ORDINALITY AS s (name, n)`
 	eachPostgresDriver(t, func(t *testing.T, rig postgresRig) {
 		_, err := rig.outside(`SELECT set_config('tcp_keepalives_idle', '100', false) || set_config('tcp_keepalives_interval', '50', false)
 || set_config('tcp_keepalives_count', '9', false) || set_config('lock_timeout', '2min', false)`)
@@ -202,11 +212,12 @@ func TestTransactLimitsOnlyItsOwnTransaction(t *testing.T) {
 			options pawl.Options
 			want    string
 		}{
-			{"a short TTL counts as 30 s", pawl.Options{TTL: 20 * time.Second}, "15 5 3 0 2min"},
-			{"a long TTL allows a long silence", pawl.Options{TTL: time.Minute}, "30 10 3 0 2min"},
-			{"stricter settings stay", pawl.Options{MaxHold: time.Hour}, "100 50 3 3600001ms 2min"},
-			{"MaxHold ends the transaction", pawl.Options{MaxHold: time.Minute}, "100 50 3 60001ms 60001ms"},
-			{"MaxHold is beyond PostgreSQL's limit", pawl.Options{MaxHold: 1000 * time.Hour}, "100 50 3 0 2min"},
+			{"a short TTL counts as 30 s", pawl.Options{TTL: 20 * time.Second}, "15 5 3 0 2min 0"},
+			{"a long TTL allows a long silence", pawl.Options{TTL: time.Minute}, "30 10 3 0 2min 0"},
+			{"stricter settings stay", pawl.Options{MaxHold: time.Hour}, "100 50 3 3600001ms 2min 3600001"},
+			{"MaxHold ends the transaction", pawl.Options{MaxHold: time.Minute}, "100 50 3 60001ms 60001ms 60001"},
+			{"a longer MaxHold does not delay the keepalives", pawl.Options{TTL: time.Minute, MaxHold: time.Hour}, "30 10 3 3600001ms 2min 0"},
+			{"MaxHold is beyond PostgreSQL's limit", pawl.Options{MaxHold: 1000 * time.Hour}, "100 50 3 0 2min 0"},
 		} {
 			var got string
 			must(t, rig.transact(t.Context(), memoryClient(t).With(c.options).Mutex(c.name), func(_ context.Context, run runner) (err error) {
@@ -217,7 +228,7 @@ func TestTransactLimitsOnlyItsOwnTransaction(t *testing.T) {
 				t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 			}
 		}
-		if got, err := rig.outside(settings); err != nil || got != "100 50 9 0 2min" {
+		if got, err := rig.outside(settings); err != nil || got != "100 50 9 0 2min 0" {
 			t.Errorf("afterwards: got %q and %v, want the session's own settings", got, err)
 		}
 	})

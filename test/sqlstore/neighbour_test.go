@@ -86,6 +86,23 @@ func TestPgpoolSendsNoRequestToItsStandby(t *testing.T) {
 	}
 }
 
+// pg_restore adds the primary key last. A second row for a key would make that fail, and give two holders.
+func TestNoRowIsCreatedWhileTheTableHasNoPrimaryKey(t *testing.T) {
+	t.Parallel()
+	d := postgres(t)
+	db := d.open()
+	b := d.backend(db)
+
+	run(t, db, "ALTER TABLE pawl_lock DROP CONSTRAINT pawl_lock_pkey")
+	err := try(t, b, mutex("k", time.Hour))
+	if !errors.Is(err, driver.ErrRefused) || !strings.Contains(err.Error(), "ADD PRIMARY KEY") {
+		t.Errorf("got %v, want a refusal that names the cure", err)
+	}
+
+	run(t, db, "ALTER TABLE pawl_lock ADD PRIMARY KEY (name)")
+	acquire(t, b, mutex("k", time.Hour))
+}
+
 func TestALossInAFullPoolNamesTheCure(t *testing.T) {
 	t.Parallel()
 	d := postgres(t)

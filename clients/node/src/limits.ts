@@ -16,12 +16,16 @@ WHERE current_setting(name, true)::int > wanted)`;
 }
 
 /** Returns a SQL expression that ends the transaction after maxHoldMs, when it can't commit anyway. */
-export function setTimeouts(maxHoldMs: number): string {
+export function setTimeouts(maxHoldMs: number, ttlMs: number): string {
   if (maxHoldMs >= LONGEST_TIMEOUT) return "0";
+
+  // This also ends a session that is stuck in sending a result. But Linux then ignores the count of keepalives, so it is set
+  // only if it is the shorter limit.
+  const userTimeout = maxHoldMs <= Math.max(ttlMs, SHORTEST_SILENCE) ? ", 'tcp_user_timeout'" : "";
 
   // The value of tcp_user_timeout has no unit, so "ms" is added. Each timeout is set to 0 first, because PostgreSQL does not
   // shorten a running timer.
   return `(SELECT count(set_config(name, '0', true) || set_config(name, '${maxHoldMs}ms', true))
-FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout', 'tcp_user_timeout', 'lock_timeout']) name, current_setting(name, true) setting
+FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout', 'lock_timeout'${userTimeout}]) name, current_setting(name, true) setting
 WHERE (CASE WHEN setting ~ '[a-z]' THEN setting ELSE setting || 'ms' END)::interval NOT BETWEEN '1ms' AND '${maxHoldMs}ms')`;
 }

@@ -15,6 +15,8 @@ import { checkWork, refuseLazyResult, run, settle } from "./run.js";
 import { executorOf, failuresOf, findValue } from "./transactions.js";
 import type { Dialect, Transaction } from "./types.js";
 
+const ON_PRIMARY = "/*NO LOAD BALANCE*/"; // Otherwise Pgpool may send a SELECT to a standby.
+
 type Held = RenewedLease | Leases;
 type Work<T> = (tx: never, held: never) => T | PromiseLike<T>;
 
@@ -106,7 +108,7 @@ class Call<T> {
 
     // After a failed statement, PostgreSQL rejects this one, whereas COMMIT would silently roll back.
     if (this.dialect === "postgres") {
-      const canary = findValue(await execute("SELECT current_setting('pawl.fenced', true) AS mark"));
+      const canary = findValue(await execute(`${ON_PRIMARY} SELECT current_setting('pawl.fenced', true) AS mark`));
       if (canary !== this.#canary) throw this.#endedEarly();
     } else {
       await Promise.resolve(execute(`RELEASE SAVEPOINT ${this.#canary}`)).catch((error: unknown) => this.#rethrowOfRelease(error));
@@ -147,8 +149,8 @@ class Call<T> {
   #markAndLimit({ crashesOnClose }: Database): string {
     const ttlMs = this.members.reduce((longest, { usual }) => Math.max(longest, usual.ttlMs), 0);
     const maxHoldMs = this.members.reduce((shortest, { usual }) => Math.min(shortest, usual.maxHoldMs), Infinity);
-    const timeouts = setTimeouts(crashesOnClose ? Infinity : maxHoldMs);
-    return `SELECT set_config('pawl.fenced', '${this.#canary}', true) || ${setKeepalives(ttlMs)} || ${timeouts} AS mark`;
+    const timeouts = setTimeouts(crashesOnClose ? Infinity : maxHoldMs, ttlMs);
+    return `${ON_PRIMARY} SELECT set_config('pawl.fenced', '${this.#canary}', true) || ${setKeepalives(ttlMs)} || ${timeouts} AS mark`;
   }
 
   #callWork(tx: unknown): T | PromiseLike<T> {

@@ -254,6 +254,11 @@ class SQLAlchemy(Checks):
             with self.client.mutex("k", max_hold=max_hold).transaction(engine) as db:
                 self.assertEqual([db.exec_driver_sql(f"SHOW {name}").scalar() for name in names], want)
 
+    def test_tcp_user_timeout_does_not_delay_the_keepalives(self):
+        for ttl, want in [(600, "600000"), (599, "0")]:
+            with self.client.mutex("k", ttl=ttl, max_hold=600).transaction(ENGINES["postgres"]) as db:
+                self.assertEqual(db.exec_driver_sql("SHOW tcp_user_timeout").scalar(), want)
+
     def test_the_ttl_only_tightens_the_keepalives(self):
         options = "-c tcp_keepalives_idle=1000 -c tcp_keepalives_interval=20 -c tcp_keepalives_count=9"
         engine = sqlalchemy.create_engine(URLS["postgres"], connect_args={"options": options})

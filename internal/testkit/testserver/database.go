@@ -129,9 +129,9 @@ sr_check_user = 'postgres'
 load_balance_mode = on
 write_function_list = 'nextval,setval'
 `, host, port, FreePort(t), d.dir)
-	for i, server := range []*Database{primary, standby} {
+	for i, server := range []*Database{standby, primary} { // as after a failover. Pgpool passes on the first one's response to a commit
 		host, port, _ := net.SplitHostPort(server.Addr)
-		text += fmt.Sprintf("backend_hostname%[1]d = '%s'\nbackend_port%[1]d = %[3]s\nbackend_weight%[1]d = %[1]d\n", i, host, port)
+		text += fmt.Sprintf("backend_hostname%[1]d = '%s'\nbackend_port%[1]d = %[3]s\nbackend_weight%[1]d = %[4]d\n", i, host, port, 1-i)
 	}
 
 	config, passwords := filepath.Join(d.dir, "pgpool.conf"), filepath.Join(d.dir, "pcp.conf")

@@ -221,6 +221,13 @@ test("a transaction sends seven statements of its own, and an error of the work 
   assert.equal(queries.length, 1);
 });
 
+test("tcp_user_timeout does not delay the keepalives", async () => {
+  const show = async (tx: Pick<PgPool, "query">) => (await tx.query("SHOW tcp_user_timeout")).rows[0].tcp_user_timeout;
+  for (const [ttlMs, want] of [[600_000, "600000"], [599_000, "0"]] as const) {
+    assert.equal(await client.mutex("k", { ttlMs, maxHoldMs: 600_000 }).transaction(admins.postgres, "postgres", show), want);
+  }
+});
+
 test("the TTL and the maximum hold only tighten PostgreSQL's limits, and only for one transaction", async (t) => {
   const db = pgPool("-c lock_timeout=1h -c tcp_user_timeout=90s -c tcp_keepalives_idle=1000 -c tcp_keepalives_interval=20 -c tcp_keepalives_count=9");
   t.after(() => db.end());

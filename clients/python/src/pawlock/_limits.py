@@ -19,9 +19,13 @@ WHERE current_setting(name, true)::int > wanted)"""
 # PostgreSQL does not shorten a running timer.
 TIMEOUTS = """(SELECT count(set_config(name, '0', true) || set_config(name, '{0}ms', true))
 FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout',
-    'tcp_user_timeout', 'lock_timeout']) name, current_setting(name, true) setting
+    'lock_timeout'{1}]) name, current_setting(name, true) setting
 WHERE (CASE WHEN setting ~ '[a-z]' THEN setting ELSE setting || 'ms' END)::interval
     NOT BETWEEN '1ms' AND '{0}ms')"""
+
+# This also ends a session that is stuck in sending a result. But Linux then ignores the count of keepalives,
+# so it is set only if it is the shorter limit.
+AND_USER_TIMEOUT = ", 'tcp_user_timeout'"
 
 
 def set_keepalives(ttl: float) -> str:
@@ -31,7 +35,8 @@ def set_keepalives(ttl: float) -> str:
     return KEEPALIVES.format(math.floor(silence / 2), math.floor(silence / 6))
 
 
-def set_timeouts(max_hold: float) -> str:
+def set_timeouts(max_hold: float, ttl: float) -> str:
     """Return a SQL expression that ends the transaction after max_hold, when it can't commit anyway."""
     ms = max_hold * 1000
-    return TIMEOUTS.format(math.ceil(ms)) if ms < LONGEST_TIMEOUT_MS else "0"
+    user_timeout = AND_USER_TIMEOUT if max_hold <= max(ttl, SHORTEST_SILENCE) else ""
+    return TIMEOUTS.format(math.ceil(ms), user_timeout) if ms < LONGEST_TIMEOUT_MS else "0"
