@@ -1,5 +1,5 @@
 // The pawl_store_ metrics of prometheusObserver. They follow metrics/internal/measure.
-import type { PauseSeen, StoreWatch } from "./store-watch.js";
+import type { PauseSeen, StoreWatch } from "./store.js";
 import { now } from "./timers.js";
 
 type Labels = Record<string, string>;

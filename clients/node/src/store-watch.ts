@@ -2,21 +2,8 @@
 import { LockHeldError, UnavailableError } from "./errors.js";
 import { GoneError, isDenial } from "./protocol.js";
 import type { Reporter } from "./reporter.js";
+import type { StoreWatch } from "./store.js";
 import { now } from "./timers.js";
-
-/** A pause of Redis that has delayed a request. */
-export interface PauseSeen {
-  beganAgoMs: number;
-  /** As far as is known, from its beginning. */
-  lastsMs: number;
-  /** At most; 0 if it is over. */
-  leftMs: number;
-}
-
-export interface StoreWatch {
-  answered(op: string, tookMs: number | undefined, served: boolean): void;
-  paused(pause: PauseSeen): void;
-}
 
 /** The observer's method that returns the watch of a store. A symbol, so that a copy of the observer has it too. */
 export const WATCH_STORE = Symbol.for("pawlock.watchStore");
