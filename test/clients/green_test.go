@@ -2,6 +2,7 @@ package clients
 
 import (
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/pawlock/pawl/internal/testkit/testserver"
@@ -49,6 +50,18 @@ func TestGreenletsQueueWhileThreadsAreNotPatched(t *testing.T) {
 			s := startScript(t, python(t, debian, "green_crowd.py", library, "redis://"+testserver.SharedRedis(t).Addr, testserver.Unique()))
 			s.await("40 turns")
 			s.succeeds()
+		})
+	}
+}
+
+func TestNoNativeThreadTouchesAMetricBesideGreenThreads(t *testing.T) {
+	t.Parallel()
+	for _, library := range []string{"gevent", "eventlet"} {
+		t.Run(library, func(t *testing.T) {
+			t.Parallel()
+			requireModule(t, library)
+			withPrometheus := filepath.Join(testserver.Conda(t, "python-metrics", "python"), "../../lib/python3.11/site-packages")
+			output(t, python(t, debian, "green_metrics.py", library, start(t, "mem://").URL, withPrometheus))
 		})
 	}
 }

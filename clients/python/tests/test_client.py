@@ -1,6 +1,7 @@
 """What needs a clock that jumps, or is special to Python. The shared scenarios are in test/clients."""
 
 import asyncio
+import dataclasses
 import functools
 import math
 import os
@@ -215,6 +216,9 @@ class Habits(Stage):
             with self.assertRaises(LockHeldError) as caught:
                 self.client.mutex("k", wait=0).acquire()
             self.assertEqual(pickle.loads(pickle.dumps(caught.exception)).holder, want)
+
+    def test_a_holder_has_only_its_documented_fields(self):
+        self.assertEqual([field.name for field in dataclasses.fields(Holder)], ["label", "token", "left"])
 
     def test_close_ends_leases_and_waits(self):
         def queue(_):

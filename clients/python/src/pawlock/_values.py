@@ -1,7 +1,7 @@
 """What the store says about other clients."""
 
-from dataclasses import dataclass, field
-from typing import Any
+from dataclasses import dataclass
+from typing import Any, ClassVar
 
 
 @dataclass(frozen=True)
@@ -15,8 +15,8 @@ class Holder:
     left: float | None
     """Seconds until its lock expires unless renewed, or None if there is no known expiry."""
 
-    # The seconds since its grant, if the store knows them, and it has not finished.
-    _working_for: float | None = field(default=None, compare=False, repr=False)
+    # blocker_of sets this. It is no field, so that asdict and astuple leave it out.
+    _working_for: ClassVar[float | None] = None
 
 
 @dataclass(frozen=True)
@@ -39,13 +39,21 @@ def holder_of(answer: dict[str, Any]) -> Holder | None:
     return None
 
 
+def blocker_of(answer: dict[str, Any]) -> Holder | None:
+    """Return the first holder in a refusal. If it has not finished, it has the seconds since its grant."""
+    holder = holder_of(answer)
+    if holder and holder.token:
+        fields = answer["holders"][0]
+        if fields.get("age_ms", -1) >= 0 and not fields.get("done"):
+            object.__setattr__(holder, "_working_for", fields["age_ms"] / 1000)
+    return holder
+
+
 def read_holder(fields: dict[str, Any]) -> Holder:
     """Return the holder that one entry of a response's "holders" describes."""
     left_ms = fields["left_ms"]
     left = left_ms / 1000 if left_ms >= 0 else None
-    age_ms = fields.get("age_ms", -1)
-    is_working = fields["token"] and age_ms >= 0 and not fields.get("done")
-    return Holder(fields["label"], fields["token"] or None, left, age_ms / 1000 if is_working else None)
+    return Holder(fields["label"], fields["token"] or None, left)
 
 
 def notice_of(answer: dict[str, Any]) -> Notice | None:
