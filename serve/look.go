@@ -20,7 +20,9 @@ func (h *Handler) inspect(w http.ResponseWriter, r *http.Request, u user) {
 	defer cancel()
 	key, err := parameter(r, "key")
 	var s driver.State
+	paused := make(chan shownPause, 1)
 	if err = cmp.Or(err, u.reach(key)); err == nil {
+		go func() { paused <- h.pauseOf(ctx, key) }()
 		s, err = h.client.Inspect(ctx, key)
 	}
 	if err != nil {
@@ -36,7 +38,7 @@ func (h *Handler) inspect(w http.ResponseWriter, r *http.Request, u user) {
 		Notices []*shownNotice `json:"notices"`
 
 		shownPause
-	}{key, []claim{}, []claim{}, s.Waiting, s.Last, []*shownNotice{}, h.pauseOf(ctx, key)}
+	}{key, []claim{}, []claim{}, s.Waiting, s.Last, []*shownNotice{}, <-paused}
 	for _, holder := range s.Holders {
 		if holder.Held {
 			out.Holders = append(out.Holders, claimOf(holder))
