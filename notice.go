@@ -25,8 +25,8 @@ type Notice = driver.Notice
 // [Lease.Notice] returns the reason that you pass in why, and this client's label. The
 // holders decide when to release.
 //
-// A store keeps only 16 requests for a key, so AskRelease asks at most 16 holders. For a key with more,
-// call it again when those have gone, or use the command "pawl request-release --wait".
+// Every store but ZooKeeper keeps only 16 requests for a key, so AskRelease asks at most 16 holders.
+// For a key with more, call it again when those have gone, or use the command "pawl request-release --wait".
 //
 // It is not an error if the key is free, or if a holder releases it concurrently. If a
 // program other than pawl holds the key, AskRelease returns [ErrUnsupported]. After a store

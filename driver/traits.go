@@ -37,6 +37,10 @@ type Traits struct {
 	// requests. All those calls together count as one towards ConcurrentAttempts.
 	BatchesByKey bool
 
+	// AsksEveryHolder says that a release request is stored with its holder, so that [MaxNotices] does
+	// not limit how many holders of a key can be asked at once.
+	AsksEveryHolder bool
+
 	// MaxTTLHint names the setting that limits MaxTTL, and says what to do about it. Errors for a
 	// longer TTL or period include it. It may be empty.
 	MaxTTLHint string

@@ -2,8 +2,11 @@ package zookeeper_test
 
 import (
 	"testing"
+	"time"
 
+	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/testkit/polltest"
 	"github.com/pawlock/pawl/internal/testkit/recipetest"
 	"github.com/pawlock/pawl/internal/testkit/storetest"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
@@ -19,6 +22,30 @@ func TestRecipes(t *testing.T) {
 			return func() driver.Backend { return connect(t, addr) }
 		},
 	})
+}
+
+func TestAReleaseRequestReachesMoreHoldersThanOtherStoresKeep(t *testing.T) {
+	client, err := pawl.New(connect(t, zookeeper.SharedServer(t)), &pawl.Options{RenewEvery: time.Second})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	key := testserver.Unique()
+	var leases []*pawl.Lease
+	for range driver.MaxNotices + 1 {
+		lease, err := client.ReadLock(key).Acquire(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		leases = append(leases, lease)
+	}
+
+	if err := client.AskRelease(t.Context(), key, "deploy"); err != nil {
+		t.Fatal(err)
+	}
+	for _, lease := range leases {
+		polltest.Until(t, "each holder is asked", func() bool { return lease.Notice() != nil })
+	}
 }
 
 func TestSharedCases(t *testing.T) {

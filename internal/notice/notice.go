@@ -22,10 +22,12 @@ func Validate(key, why string) error {
 // Send sends n concurrently to the holders of key with the given IDs, and returns one result for each
 // holder that it has sent n to. [driver.ErrLost] means that this holder has gone.
 //
-// It stops after the first [driver.MaxNotices]. A further notice would push an earlier one out of the
-// store, perhaps before its holder has seen it.
+// On most stores it stops after the first [driver.MaxNotices]. A further notice would push an earlier
+// one out of the store, perhaps before its holder has seen it.
 func Send(ctx context.Context, b driver.Backend, key string, n driver.Notice, ids ...string) []error {
-	ids = ids[:min(len(ids), driver.MaxNotices)]
+	if !b.Traits().AsksEveryHolder {
+		ids = ids[:min(len(ids), driver.MaxNotices)]
+	}
 	if slices.ContainsFunc(ids, foreign) {
 		// A request about another program's holder is never retried, so it would fail on a connection
 		// that was closed while idle. A harmless read first makes the pool replace such a connection.
