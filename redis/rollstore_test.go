@@ -84,7 +84,7 @@ func (m *scriptedMaster) greet(now int64, args []any) []any {
 	master, known, checked := m.id+":1", args[0], args[6]
 	if known != "" && known != master {
 		if checked != master {
-			return []any{int64(2), now, master, int64(1)}
+			return []any{int64(2), now, master, int64(1), int64(0)}
 		}
 		m.reports = append(m.reports, args[7].(string))
 	}
