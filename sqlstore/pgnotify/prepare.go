@@ -73,9 +73,9 @@ func startPreparing(ctx context.Context, conn *pgx.Conn) bool {
 
 // isDirect reports whether conn is known to reach the server without a pooler that shares its
 // sessions. Such a pooler gives its clients made-up process IDs, which differ from the server's. The query
-// reads a view, because a pooler may answer a plain pg_backend_pid() itself.
+// has a FROM, because a pooler may answer a plain SELECT pg_backend_pid() itself.
 func isDirect(ctx context.Context, conn *pgx.Conn) bool {
 	var pid uint32
-	err := conn.QueryRow(ctx, "SELECT pid FROM pg_stat_activity WHERE pid = pg_backend_pid()", pgx.QueryExecModeSimpleProtocol).Scan(&pid)
+	err := conn.QueryRow(ctx, "SELECT * FROM pg_backend_pid()", pgx.QueryExecModeSimpleProtocol).Scan(&pid)
 	return err == nil && pid == conn.PgConn().PID()
 }

@@ -150,7 +150,7 @@ func TestNobodyListensBehindPgBouncer(t *testing.T) {
 	holder, waiter := newClient(t, d), newClient(t, d)
 	held := acquire(t, holder, mutex("k", time.Hour))
 	done := waiter.wait(t, "k")
-	waiter.await(t, 1, "SELECT pg_backend_pid()")
+	waiter.await(t, 1, "SELECT * FROM pg_backend_pid()")
 	waiter.await(t, waiter.sent("")+20, "")
 	if n := waiter.sent(listen); n > 0 {
 		t.Errorf("the client has sent LISTEN %d times", n)
