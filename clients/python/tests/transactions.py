@@ -434,13 +434,19 @@ class Tasks(Checks, unittest.IsolatedAsyncioTestCase):
     async def test_a_hook_that_uses_a_savepoint_and_then_catches_an_error(self):
         engine = create_async_engine(ENGINES["postgres"].url.set(drivername="postgresql+asyncpg"))
         self.addAsyncCleanup(engine.dispose)
+
+        # SQLAlchemy finds a hook by the addresses of its function and its target. With a function that other
+        # tests have used, remove could find the entry of a dead target that had this session's address.
+        def hook(session):
+            catch_an_error(session)
+
         with self.assertRaisesRegex(sqlalchemy.exc.DBAPIError, "transaction is aborted"):
             async with self.lock.transaction(sessionmaker(engine, class_=AsyncSession)) as session:
                 session.add(Account(id=1))
                 listen(session.sync_session, "before_commit", audit)
-                listen(session.sync_session, "before_commit", catch_an_error)
+                listen(session.sync_session, "before_commit", hook)
         self.assertEqual(self.committed(), 0)
-        sqlalchemy.event.remove(session.sync_session, "before_commit", catch_an_error)
+        sqlalchemy.event.remove(session.sync_session, "before_commit", hook)
         async with session.begin():
             session.add(Account(id=1))
         self.assertEqual(self.committed(), 1)
