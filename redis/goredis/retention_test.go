@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -154,7 +155,13 @@ func TestReleasedKeysLeaveACluster(t *testing.T) {
 type shardingNode struct {
 	redis.Node
 	words string
-	times int
+	times atomic.Int64 // heartbeats run beside the test's requests
+}
+
+func newShardingNode(node redis.Node, words string, times int64) *shardingNode {
+	n := &shardingNode{Node: node, words: words}
+	n.times.Store(times)
+	return n
 }
 
 type proxyError struct{ error }
@@ -162,8 +169,8 @@ type proxyError struct{ error }
 func (proxyError) RedisError() {}
 
 func (n *shardingNode) EvalSHA(ctx context.Context, sha string, keys []string, args ...any) (any, error) {
-	if n.times > 0 && strings.Contains(keys[len(keys)-1], "%") {
-		n.times--
+	if n.times.Load() > 0 && strings.Contains(keys[len(keys)-1], "%") {
+		n.times.Add(-1)
 		return nil, proxyError{errors.New(n.words)}
 	}
 	return n.Node.EvalSHA(ctx, sha, keys, args...)
@@ -179,11 +186,11 @@ func TestFencesLastADayIfAProxyRejectsTheSlotCounter(t *testing.T) {
 		return time.Duration(s.Do("PTTL", "pawl.fence:{lock:"+claim.Key+"}").(int64)) * time.Millisecond
 	}
 	for _, words := range []string{"CROSSSLOT keys of two slots", "ERR keys of two shards"} {
-		if got := life(retaining(t, &shardingNode{node, words, 1000}, "", redis.RetainShort)); got < 23*time.Hour {
+		if got := life(retaining(t, newShardingNode(node, words, 1000), "", redis.RetainShort)); got < 23*time.Hour {
 			t.Errorf("after %q: got a fence for %v, want a day", words, got)
 		}
 	}
-	c := retaining(t, &shardingNode{node, "ERR no upstream", 1}, "", redis.RetainShort)
+	c := retaining(t, newShardingNode(node, "ERR no upstream", 1), "", redis.RetainShort)
 	if _, err := c.Acquire(t.Context(), c.mutex(testserver.Unique())); err == nil {
 		t.Error("a passing fault: got a grant without the slot counter, want the error")
 	}
@@ -197,7 +204,7 @@ func TestFencesLastADayIfAProxyRejectsTheSlotCounter(t *testing.T) {
 func TestAProxyThatRefusesOneSlotCounterHidesNoOther(t *testing.T) {
 	t.Parallel()
 	s := testserver.SharedRedis(t)
-	c := retaining(t, &shardingNode{adapter.NewNode(newClient(t, s.Addr).rdb), "CROSSSLOT keys of two slots", 1}, "", redis.RetainShort)
+	c := retaining(t, newShardingNode(adapter.NewNode(newClient(t, s.Addr).rdb), "CROSSSLOT keys of two slots", 1), "", redis.RetainShort)
 	redistest.Cycle(t, c, c.mutex(testserver.Unique()))
 	next := c.mutex(testserver.Unique())
 	redistest.Cycle(t, c, next)
