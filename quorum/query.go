@@ -42,7 +42,7 @@ func queryNodes[T any](ctx context.Context, b *Backend, op string, limit time.Du
 	for i, s := range b.nodes {
 		start(func() {
 			a := answer{node: i}
-			_, a.err = s.ask(ballot.Find, false, func() (t time.Time, err error) {
+			_, a.err = s.ask(ballot.Find, everyNode, func() (t time.Time, err error) {
 				a.seen, err = ask(inner, s)
 				return t, err
 			})

@@ -55,7 +55,7 @@ func (h *attempt) rejoin(l call, r ballot.Request) {
 	h.mu.Unlock()
 	ctx, cancel := context.WithDeadline(l.ctx, b.epoch.Add(r.NotAfter))
 	defer cancel()
-	ans, _, err := b.nodes[r.Node].execute(ctx, r.Op, c, false)
+	ans, _, err := b.nodes[r.Node].execute(ctx, r.Op, c, everyNode)
 	h.applyEvent(l, func(a *ballot.Attempt, now time.Duration) []ballot.Request {
 		if err == nil {
 			h.errs[r.Node] = nil // the node is up again, so clear its last error, or the next release would count the node as down

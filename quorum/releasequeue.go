@@ -148,7 +148,7 @@ func (s *nodeState) releaseOne(h *attempt) bool {
 
 	ctx, cancel := context.WithTimeout(context.Background(), b.timeout(c.TTL))
 	defer cancel()
-	ans, _, err := s.execute(ctx, ballot.Release, c, false)
+	ans, _, err := s.execute(ctx, ballot.Release, c, everyNode)
 
 	h.mu.Lock()
 	h.errs[s.index] = err
