@@ -32,20 +32,28 @@ func TestTheTransactionSamplesBehindPgBouncer(t *testing.T) {
 // Pgpool sends a first SELECT to the standby, and passes on the standby's response to a commit.
 func TestTheTransactionSamplesBehindPgpool(t *testing.T) {
 	t.Parallel()
+	byTable := make(map[string][]transactionSample)
+	for _, sample := range slices.Concat(goTransactions(), nodeTransactions(), pythonTransactions("python-transactions")) {
+		table, _, _ := strings.Cut(sample.key, "/")
+		byTable[table] = append(byTable[table], sample)
+	}
+	for table, samples := range byTable {
+		t.Run(table, func(t *testing.T) { testBehindPgpool(t, samples) })
+	}
+}
+
+func testBehindPgpool(t *testing.T, samples []transactionSample) {
 	primary := testserver.StartPostgres(t)
 	source := "postgres://postgres@" + primary.Addr + "/postgres"
 	db, err := sql.Open("pgx", source)
 	must(t, err)
 	defer db.Close()
-	createSampleTables(t, db, "account/1")
+	createSampleTables(t, db, samples[0].key)
 	pgpool := testserver.StartPgpool(t, primary, testserver.StartStandby(t, primary))
 	source = strings.Replace(source, primary.Addr, pgpool.Addr, 1)
 	redis := testserver.StartRedis(t, testserver.RedisOptions{})
 
-	for _, sample := range slices.Concat(goTransactions(), nodeTransactions(), pythonTransactions("python-transactions")) {
-		if sample.key != "account/1" {
-			continue
-		}
+	for _, sample := range samples {
 		t.Run(sample.name, func(t *testing.T) {
 			r := startCaller(t, sample, db, source, redis, "")
 			for order, want := range map[string]outcome{"printed": committed, "careless": failed} {
