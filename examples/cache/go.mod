@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/examples/cache
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270108071102-28ed07139c96
+	github.com/pawlock/pawl v0.0.0-20270108071428-93b95bc0619f
 	golang.org/x/sync v0.25.0
 )
 
