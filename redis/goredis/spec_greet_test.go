@@ -43,7 +43,7 @@ type greetTest struct {
 	leaves        bool
 	checked, says string
 
-	want string // "look", "nameless", or the pause as "why earliest latest", or "" for none
+	want string // "look intact removed" with two digits, "nameless", the pause as "why earliest latest", or "" for none
 	on   string // the roll afterwards, with ! before the absent
 }
 
@@ -80,7 +80,7 @@ func greetTests() []greetTest {
 
 		{name: "an absent client holds the pause", marker: calling, roll: map[string]int{"you": -6}, absent: []string{"you"}, want: "absent 0 26", on: "!you me"},
 		{name: "until all leases have expired", marker: strings.ReplaceAll(calling, "US-5", "US-31"), roll: map[string]int{"you": -32}, absent: []string{"you"}, on: "me"},
-		{name: "it must look for its leases first", marker: calling, roll: map[string]int{"me": -6}, absent: []string{"me"}, known: oldMaster, seen: -6, ago: 6, entry: "me", want: "look", on: "!me"},
+		{name: "it must look for its leases first", marker: calling, roll: map[string]int{"me": -6}, absent: []string{"me"}, known: oldMaster, seen: -6, ago: 6, entry: "me", want: "look 1 0", on: "!me"},
 		{name: "its check-in ends the pause", marker: calling, roll: map[string]int{"me": -6}, absent: []string{"me"}, known: oldMaster, seen: -6, ago: 6, entry: "me", checked: newMaster, on: "me"},
 		{name: "a lost lease starts the full pause", marker: calling, roll: map[string]int{"me": -6}, absent: []string{"me"}, known: oldMaster, seen: -6, ago: 6, entry: "me", checked: newMaster, says: "lost", want: "lost 26 26", on: "me"},
 		{name: "so does a lost beat", marker: calling, roll: map[string]int{"me": -7}, absent: []string{"me"}, known: oldMaster, seen: -6, ago: 6, entry: "me", checked: newMaster, want: "lost 26 26", on: "me"},
@@ -94,7 +94,8 @@ func greetTests() []greetTest {
 		{name: "an empty restart with a witness", known: oldMaster, seen: -2, ago: 2, entry: "me", checked: newMaster, want: "lost 31 31", on: "me"},
 
 		{name: "a client that the old master has purged has lost nothing", info: logged, marker: old, known: oldMaster, seen: -20, ago: 20, entry: "me", checked: newMaster, want: "grace 1.5 1.5", on: "me"},
-		{name: "nor has it if it comes later", marker: calling + " " + oldMaster + " US-6", known: oldMaster, seen: -20, ago: 20, entry: "me", checked: newMaster, on: "me"},
+		{name: "but it hears that its entry is gone", info: logged, marker: old, known: oldMaster, seen: -20, ago: 20, entry: "me", want: "look 1 1"},
+		{name: "it has lost nothing if it comes later", marker: calling + " " + oldMaster + " US-6", known: oldMaster, seen: -20, ago: 20, entry: "me", checked: newMaster, on: "me"},
 		{name: "another client's heartbeat shows that too", info: logged, marker: strings.ReplaceAll(old, "US-1", "US-4"), roll: map[string]int{"you": -1}, known: oldMaster, seen: -2, ago: 2, entry: "me", checked: newMaster, want: "grace 1.5 1.5", on: "!you me"},
 		{name: "but not that of a client of a still earlier master", info: logged, marker: strings.ReplaceAll(old, "US-1", "US-4"), roll: map[string]int{"you": -1}, absent: []string{"you"}, known: oldMaster, seen: -2, ago: 2, entry: "me", checked: newMaster, want: "lost 31 31", on: "!you me"},
 		{name: "an entry that is newer than the data is lost", marker: calling + " " + oldMaster + " US-6", known: oldMaster, seen: -5, ago: 5, entry: "me", checked: newMaster, want: "lost 26 26", on: "me"},
@@ -111,7 +112,7 @@ func greetTests() []greetTest {
 		{name: "the second one then shows no restart", info: " master_replid:0000 run_id:bbbbbbbbbbbbbbbb" + longUp, marker: old, want: "partition 41 41", on: "me"},
 		{name: "a run ID of zeros is none", info: " run_id:00000000" + logged, marker: markerOf("aaaaaaaaaaaaaaaa:00000000", 0), want: "grace 1.5 1.5", on: "me"},
 
-		{name: "after a flush a client looks for its leases", info: longUp, known: newMaster, seen: -1, entry: "me", want: "look"},
+		{name: "after a flush a client looks for its leases", info: longUp, known: newMaster, seen: -1, entry: "me", want: "look 0 0"},
 		{name: "but their loss starts no pause", info: longUp, known: newMaster, seen: -1, entry: "me", checked: newMaster, says: "lost", on: "me"},
 		{name: "a sign-off", marker: ours, roll: map[string]int{"me": -1}, known: newMaster, seen: -1, entry: "me", leaves: true},
 		{name: "the silent are forgotten", marker: ours, roll: map[string]int{"dead": -10, "you": -9}, on: "you me"},
@@ -161,9 +162,9 @@ func TestGreetFollowsItsSpecification(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			got := "look"
-			if reply[0] == int64(0) {
-				got = "nameless"
+			got := "nameless"
+			if reply[0] == int64(2) {
+				got = fmt.Sprint("look ", reply[3], reply[4])
 			}
 			if reply[0] == int64(1) {
 				fromNow := func(v any) float64 { return time.UnixMicro(v.(int64)).Sub(now).Seconds() }
