@@ -162,13 +162,15 @@ func TestGreetFollowsItsSpecification(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			got := "nameless"
-			if reply[0] == int64(2) {
-				got = fmt.Sprint("look ", reply[3], reply[4])
-			}
-			if reply[0] == int64(1) {
+			got := fmt.Sprint(reply)
+			switch reply[0] {
+			case int64(0):
+				got = "nameless"
+			case int64(1):
 				fromNow := func(v any) float64 { return time.UnixMicro(v.(int64)).Sub(now).Seconds() }
 				got = fmt.Sprint(reply[7], " ", fromNow(reply[5]), fromNow(reply[6]))
+			case int64(2):
+				got = fmt.Sprint("look ", reply[3], reply[4])
 			}
 			if reply[len(reply)-1] == "" {
 				got = ""
