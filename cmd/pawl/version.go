@@ -55,7 +55,7 @@ func (p *program) printVersion() error {
 }
 
 // version is pawl's version. It must match CHANGELOG.md and the packages in clients.
-const version = "0.23.0"
+const version = "0.24.0"
 
 // release is the tag or commit of a release build. The linker sets it.
 var release string
