@@ -40,7 +40,7 @@ func runSchedule(t *testing.T, every time.Duration, ticks []time.Time, crashAt i
 				if ran {
 					runs[i]++
 				}
-				if crashed := ran && i == crashAt; crashed != (err != nil) {
+				if err != nil {
 					t.Errorf("tick %d: got %t and %v", i, ran, err)
 				}
 				c.Close()
