@@ -19,6 +19,9 @@ type Token struct {
 	Number uint64 // increases with each grant; 0 if the store has no tokens
 }
 
+// Shared reports whether others can hold the key together with l, so that its tokens are shared ones.
+func (l *Lock) Shared() bool { return !l.exclusive() }
+
 // String formats t as the lock name, x for exclusive or s for shared, and the number:
 //
 //	deploy:x:1795961589956265
