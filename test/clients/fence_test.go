@@ -22,7 +22,7 @@ import (
 )
 
 // emptyDatabase returns a new database, and its address for Python and Node. encoding is for PostgreSQL.
-func emptyDatabase(t *testing.T, dialect fencesql.Dialect, encoding string) (*sql.DB, string) {
+func emptyDatabase(t testing.TB, dialect fencesql.Dialect, encoding string) (*sql.DB, string) {
 	open := func(driver, source string) *sql.DB {
 		db, err := sql.Open(driver, source)
 		must(t, err)
