@@ -82,3 +82,28 @@ func TestAWaitForTheStoreLeavesPartOfThePeriod(t *testing.T) {
 		}
 	}
 }
+
+func TestALateStartShortensThePeriod(t *testing.T) {
+	const s = time.Second
+	for _, test := range []struct {
+		name                 string
+		traits               driver.Traits
+		interval, late, want time.Duration
+	}{
+		{"a punctual start", driver.Traits{}, time.Minute, 4 * s, 0},
+		{"a late start", driver.Traits{}, time.Minute, 28 * s, 23*s + s/2},
+		{"a clock that may be slow", driver.Traits{}, time.Minute, 31 * s, 0},
+		{"a longer interval", driver.Traits{}, 2 * time.Minute, 59 * s, 49*s + s/2},
+		{"an interval whose slack is enough", driver.Traits{}, 13 * time.Minute, 59 * s, 0},
+		{"no whole minutes", driver.Traits{}, 90 * s, 28 * s, 0},
+		{"whole seconds", driver.Traits{TTLStep: s}, time.Minute, 28 * s, 25*s + s/2},
+		{"a late expiry", driver.Traits{LateExpiry: 4 * s}, time.Minute, 28 * s, 27 * s},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			now := time.Date(2027, 1, 8, 3, 7, 0, 0, time.UTC).Add(test.late)
+			if got := period.LateStart(now, test.interval, test.traits); got != test.want {
+				t.Errorf("got %v, want %v", got, test.want)
+			}
+		})
+	}
+}
