@@ -50,10 +50,15 @@ var transactionFaults = []struct {
 	want        []outcome
 	afterHangUp map[hangUpKind][]outcome // replaces want
 	needsLimits bool
+	needs       string // an order that only some callers have
 }{
-	{name: "no fault", run: func(r *sampleRun) string { return r.ask("printed") }, want: []outcome{committed}},
-	{name: "a caught SQL error", run: func(r *sampleRun) string { return r.ask("careless") }, want: []outcome{failed}},
+	{name: "no fault", run: asking("printed"), want: []outcome{committed}},
+	{name: "a caught SQL error", run: asking("careless"), want: []outcome{failed}},
 	{name: "a refused commit", run: refuseCommit, want: []outcome{failed}},
+
+	{name: "a SQL error that the work does not await", run: asking("stray"), needs: "stray", want: []outcome{committed, failed}},
+	{name: "a write after another branch has failed", run: asking("branching"), needs: "branching", want: []outcome{failed}},
+	{name: "an overlapping call that fails", run: asking("overlapping"), needs: "overlapping", want: []outcome{committed, failed}},
 
 	{name: "a loss before the work", run: strike(atFence, eraseLocks, noticeLoss), want: []outcome{lockFailed}},
 	{name: "a loss in the work", run: strike(atWrite, eraseLocks, noticeLoss), want: []outcome{lockFailed}},
@@ -77,6 +82,8 @@ var transactionFaults = []struct {
 	{name: "a broken connection in the commit", run: strike(atCommit, dropConnection), want: []outcome{{"error", 1}}},
 	{name: "a broken connection and a loss in the commit", run: strike(atCommit, eraseLocks, noticeLoss, dropConnection), want: []outcome{{"error", 1}}},
 
+	{name: "a row that stays blocked", run: blockRow, needs: "impatient", want: []outcome{lockFailed}},
+	{name: "a loss while the work hangs", run: loseHungWork, needs: "hanging", want: []outcome{lockFailed}},
 	{name: "a frozen holder", run: freezeHolder, needsLimits: true, want: []outcome{lockFailed, failed}},
 }
 
@@ -92,7 +99,9 @@ func testTransactionFaults(t *testing.T, samples []transactionSample, open func(
 				if fault.afterHangUp != nil {
 					want = fault.afterHangUp[sample.hangUp]
 				}
-				if want == nil || fault.needsLimits && sample.lacksLimits {
+				lacksLimits := fault.needsLimits && sample.lacksLimits
+				lacksOrder := fault.needs != "" && !slices.Contains(sample.copies, fault.needs)
+				if want == nil || lacksLimits || lacksOrder {
 					continue
 				}
 
@@ -108,6 +117,10 @@ func testTransactionFaults(t *testing.T, samples []transactionSample, open func(
 			}
 		})
 	}
+}
+
+func asking(order string) func(*sampleRun) string {
+	return func(r *sampleRun) string { return r.ask(order) }
 }
 
 // refuseCommit also checks that the caller gets the database's own error.
@@ -163,6 +176,36 @@ func noticeLoss(r *sampleRun) {
 	}
 }
 
+// blockRow keeps the fence's row locked until the call has ended, as the transaction of a frozen holder would.
+func blockRow(r *sampleRun) string {
+	frozen := r.passFence()
+	told := r.ask("impatient")
+	must(r.t, frozen.Rollback())
+	return told
+}
+
+// loseHungWork wakes the work only after the next holder has passed the fence.
+func loseHungWork(r *sampleRun) string {
+	call := r.order("hanging")
+	r.ask("await-hang")
+	eraseLocks(r)
+	noticeLoss(r)
+	must(r.t, r.passFence().Rollback())
+	r.ask("wake")
+	return r.await(call)
+}
+
+// passFence returns the open transaction of a later holder.
+func (r *sampleRun) passFence() *sql.Tx {
+	ctx, _ := polltest.WhileMoving(r.t)
+	tx, err := r.db.BeginTx(r.t.Context(), nil)
+	must(r.t, err)
+	if err := fencesql.Check(ctx, tx, fencesql.PostgreSQL, r.key, library.Token{Key: r.key, Number: 1 << 52}); err != nil {
+		r.t.Fatalf("got %v for the next holder, want that the earlier transaction frees its row", err)
+	}
+	return tx
+}
+
 // freezeHolder stops the caller between two statements, until the next holder has passed the fence.
 func freezeHolder(r *sampleRun) string {
 	t, resume := r.t, r.pause(atWrite)
@@ -183,13 +226,7 @@ func freezeHolder(r *sampleRun) string {
 	resume()
 	eraseLocks(r)
 
-	ctx, _ := polltest.WhileMoving(t)
-	next, err := r.db.BeginTx(ctx, nil)
-	must(t, err)
-	if err := fencesql.Check(ctx, next, fencesql.PostgreSQL, r.key, library.Token{Key: r.key, Number: 1 << 52}); err != nil {
-		t.Fatalf("got %v for the next holder, want that the database ends the frozen transaction", err)
-	}
-	must(t, next.Rollback())
+	must(t, r.passFence().Rollback())
 	must(t, syscall.Kill(r.pid, syscall.SIGCONT))
 	return r.await(call)
 }
@@ -205,6 +242,14 @@ func freezeHolder(r *sampleRun) string {
 //	renew     renews the latest lease
 //	hang-up   cancels the latest call
 //	close     begins to close the client, and responds when the latest lease is lost. Later calls get a new one
+//
+// A sample's copies say which of these its caller has too:
+//
+//	stray        calls a copy whose work starts a failing statement, and catches its error, but does not await it
+//	branching    calls a copy whose work fails while another branch has yet to write. It responds after that branch
+//	overlapping  calls the sample while a call on another key begins and fails
+//	impatient    calls a copy whose wait limit is 100 ms
+//	hanging      calls a copy whose work hangs after its write. await-hang responds at that point, and wake ends it
 type sampleRun struct {
 	t      *testing.T
 	db     *sql.DB

@@ -56,11 +56,14 @@ func testBehindPgpool(t *testing.T, samples []transactionSample) {
 	for _, sample := range samples {
 		t.Run(sample.name, func(t *testing.T) {
 			r := startCaller(t, sample, db, source, redis, "")
-			for order, want := range map[string]outcome{"printed": committed, "careless": failed} {
+			for order, want := range map[string][]outcome{"printed": {committed}, "careless": {failed}, "stray": {committed, failed}} {
+				if order == "stray" && !slices.Contains(sample.copies, order) {
+					continue
+				}
 				const commits = "SELECT count(*) FROM commits"
 				before := r.number(commits)
-				if got := (outcome{r.ask(order), r.number(commits) - before}); got != want {
-					t.Errorf("%s: got %+v, want %+v", order, got, want)
+				if got := (outcome{r.ask(order), r.number(commits) - before}); !slices.Contains(want, got) {
+					t.Errorf("%s: got %+v, want one of %+v", order, got, want)
 				}
 			}
 		})
@@ -102,7 +105,8 @@ type transactionSample struct {
 	name        string
 	key         string // begins with the table that the sample changes
 	hangUp      hangUpKind
-	lacksLimits bool // pawl sets no timeouts with its library
+	lacksLimits bool     // pawl sets no timeouts with its library
+	copies      []string // the optional orders of its caller
 	command     func(*testing.T) *exec.Cmd
 }
 
@@ -140,13 +144,24 @@ func nodeTransactions() []transactionSample {
 	const update = `await tx.query("UPDATE account SET balance = balance + 10 WHERE id = $1", [id]);`
 	sample := func(name, page, send string, changes ...string) transactionSample {
 		lacksLimits := name == "Kysely" || name == "Drizzle"
-		return transactionSample{name: name, key: "account/1", hangUp: endsTheWait, lacksLimits: lacksLimits, command: func(t *testing.T) *exec.Cmd {
+		copies := []string{"stray", "branching", "overlapping", "impatient", "hanging"}
+		return transactionSample{name: name, key: "account/1", hangUp: endsTheWait, lacksLimits: lacksLimits, copies: copies, command: func(t *testing.T) *exec.Cmd {
 			printed := change(t, blocks(t, page, "js", "function deposit")[0], changes...)
 			printed = change(t, printed, "waitMs: 20_000, maxHoldMs: 30_000", "waitMs: 600_000, maxHoldMs: 600_000, signal: hangUp.signal")
 			write := regexp.MustCompile(`(tx.save|UPDATE).*\n`).FindString(printed)
-			careless := change(t, printed, write, write+fmt.Sprintf(send, failingSQL)+".catch(() => {});\n")
-			limited := change(t, printed, "maxHoldMs: 600_000", fmt.Sprint("maxHoldMs: ", sampleLimit.Milliseconds()))
-			cmd := newest(t, nodeModule(t, change(t, callerCode(t, "caller.mjs.txt"), "LIBRARY", name, "PRINTED", printed, "CARELESS", careless, "LIMITED", limited)))
+			afterWrite := func(code string, statements ...any) string {
+				for i, statement := range statements {
+					statements[i] = fmt.Sprintf(send, statement)
+				}
+				return change(t, printed, write, write+fmt.Sprintf(code, statements...)+"\n")
+			}
+			cmd := newest(t, nodeModule(t, change(t, callerCode(t, "caller.mjs.txt"), "LIBRARY", name, "PRINTED", printed,
+				"CARELESS", afterWrite("%s.catch(() => {});", failingSQL),
+				"STRAY", afterWrite("begin(async () => { %s; %s; }).catch(() => {});", "SELECT 1", failingSQL),
+				"BRANCHING", afterWrite("await Promise.all([decline(), begin(async () => { await sleep(50); %s; })]);", "UPDATE account SET balance = 0"),
+				"HANGING", afterWrite("await hang();"),
+				"IMPATIENT", change(t, printed, "waitMs: 600_000", "waitMs: 100"),
+				"LIMITED", change(t, printed, "maxHoldMs: 600_000", fmt.Sprint("maxHoldMs: ", sampleLimit.Milliseconds())))))
 			cmd.Env = append(cmd.Env, "NODE_MODULES="+npmPackage(t, "clients-orms", ""))
 			return cmd
 		}}

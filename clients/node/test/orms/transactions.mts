@@ -8,19 +8,25 @@ import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { sql as drizzleSql } from "drizzle-orm";
+import { integer, pgTable } from "drizzle-orm/pg-core";
 import { drizzle as drizzleMysql } from "drizzle-orm/mysql2";
 import { drizzle as drizzlePostgres } from "drizzle-orm/node-postgres";
 import knex from "knex";
 import { Kysely, MysqlDialect, PostgresDialect, sql as kyselySql } from "kysely";
 import mysqlCallbacks from "mysql2";
 import mysqlPromises from "mysql2/promise";
-import { DeadlockError, fenceTable, type InspectableLock, LockHeldError, LockLostError, MemoryClient, PawlError, StaleTokenError } from "pawlock";
+import {
+  DeadlockError, fenceTable, LockHeldError, LockLostError, MemoryClient, PawlError, StaleTokenError, type TransactionOf, UnavailableError,
+} from "pawlock";
 import { Sequelize } from "sequelize";
-import { DataSource } from "typeorm";
+import { DataSource, EntitySchema } from "typeorm";
 
 type Dialect = "postgres" | "mysql";
 type Send = (sql: string) => PromiseLike<unknown>;
-type Transact = <T>(lock: Pick<InspectableLock, "transaction">, work: (send: Send) => T | PromiseLike<T>) => Promise<T>;
+interface Locks {
+  transaction<D extends object, T>(db: D, dialect: Dialect, work: (tx: TransactionOf<D>) => T | PromiseLike<T>): Promise<T>;
+}
+type Transact = <T>(lock: Locks, work: (send: Send) => T | PromiseLike<T>) => Promise<T>;
 
 /** What the declarations of node-postgres say of a pool. */
 interface PgPool {
@@ -48,6 +54,11 @@ before(async () => {
   for (const dialect of ["postgres", "mysql"] as const) {
     for (const sql of [fenceTable(dialect), "CREATE TABLE account (id int PRIMARY KEY)"]) await admins[dialect].query(sql);
   }
+
+  // A row in this table makes the commit fail with its SQLSTATE.
+  await admins.postgres.query(`CREATE TABLE refused (state text);
+    CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE USING ERRCODE = NEW.state; END $$;
+    CREATE CONSTRAINT TRIGGER refuse AFTER INSERT ON refused INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION refuse()`);
 });
 after(() => Promise.all([client.close(), admins.postgres.end(), admins.mysql.end()]));
 
@@ -58,19 +69,20 @@ async function committed(dialect: Dialect = "postgres"): Promise<number> {
   return (await admins.mysql.query<mysqlPromises.ResultSetHeader>("DELETE FROM account"))[0].affectedRows;
 }
 
-// Each uses tx in a way that compiles only if it has the library's type.
-const libraries: Record<string, (dialect: Dialect) => Promise<[Transact, () => unknown]>> = {
+// Each returns how to call `transaction`, to close the pool, and to send a statement through the pool. It uses tx in a way
+// that compiles only if tx has the library's type.
+const libraries: Record<string, (dialect: Dialect) => Promise<[Transact, () => unknown, Send]>> = {
   async "a pool"(dialect) {
     if (dialect === "postgres") {
       const db = pgPool();
-      return [(lock, work) => lock.transaction(db, dialect, (tx) => work((sql) => tx.query(sql))), () => db.end()];
+      return [(lock, work) => lock.transaction(db, dialect, (tx) => work((sql) => tx.query(sql))), () => db.end(), (sql) => db.query(sql)];
     }
     const db = mysqlPromises.createPool(mysql);
-    return [(lock, work) => lock.transaction(db, dialect, (tx) => work((sql) => tx.query(sql))), () => db.end()];
+    return [(lock, work) => lock.transaction(db, dialect, (tx) => work((sql) => tx.query(sql))), () => db.end(), (sql) => db.query(sql)];
   },
   async Knex(dialect) {
     const db = knex({ client: { postgres: "pg", mysql: "mysql2" }[dialect], connection: urls[dialect] });
-    return [(lock, work) => lock.transaction(db, dialect, (tx) => (tx.isCompleted(), work((sql) => tx.raw(sql)))), () => db.destroy()];
+    return [(lock, work) => lock.transaction(db, dialect, (tx) => (tx.isCompleted(), work((sql) => tx.raw(sql)))), () => db.destroy(), (sql) => db.raw(sql)];
   },
   async Kysely(dialect) {
     const db = new Kysely<{ account: { id: number } }>({
@@ -80,26 +92,26 @@ const libraries: Record<string, (dialect: Dialect) => Promise<[Transact, () => u
       // @ts-expect-error The database has no such table.
       tx.selectFrom("absent");
       return work((sql) => kyselySql.raw(sql).execute(tx));
-    }), () => db.destroy()];
+    }), () => db.destroy(), (sql) => kyselySql.raw(sql).execute(db)];
   },
   async Drizzle(dialect) {
     if (dialect === "postgres") {
       const db = drizzlePostgres(postgres);
-      return [(lock, work) => lock.transaction(db, dialect, (tx) => work((sql) => tx.execute(drizzleSql.raw(sql)))), () => db.$client.end()];
+      return [(lock, work) => lock.transaction(db, dialect, (tx) => work((sql) => tx.execute(drizzleSql.raw(sql)))), () => db.$client.end(), (sql) => db.execute(sql)];
     }
     const db = drizzleMysql(mysql);
-    return [(lock, work) => lock.transaction(db, dialect, (tx) => work((sql) => tx.execute(drizzleSql.raw(sql)))), () => db.$client.end()];
+    return [(lock, work) => lock.transaction(db, dialect, (tx) => work((sql) => tx.execute(drizzleSql.raw(sql)))), () => db.$client.end(), (sql) => db.execute(sql)];
   },
   async TypeORM(dialect) {
     const db = await new DataSource({ type: dialect, url: urls[dialect] }).initialize();
-    return [(lock, work) => lock.transaction(db, dialect, (tx) => work((sql) => tx.queryRunner!.query(sql))), () => db.destroy()];
+    return [(lock, work) => lock.transaction(db, dialect, (tx) => work((sql) => tx.queryRunner!.query(sql))), () => db.destroy(), (sql) => db.query(sql)];
   },
   async Sequelize(dialect) {
     const db = new Sequelize(urls[dialect], { logging: false });
     return [(lock, work) => lock.transaction(db, dialect, (transaction) => {
       transaction.afterCommit(() => {});
       return work((sql) => db.query(sql, { transaction }));
-    }), () => db.close()];
+    }), () => db.close(), (sql) => db.query(sql)];
   },
 };
 
@@ -124,7 +136,7 @@ const cases: [string, (send: Send) => unknown, unknown, number][] = [
 for (const [library, open] of Object.entries(libraries)) {
   for (const dialect of ["postgres", "mysql"] as const) {
     test(`${library} on ${dialect}`, async (t) => {
-      const [transact, close] = await open(dialect);
+      const [transact, close, outside] = await open(dialect);
       t.after(close);
       assert.equal(await transact(lock, () => 7), 7);
 
@@ -132,10 +144,226 @@ for (const [library, open] of Object.entries(libraries)) {
         const call = transact(lock, async (send) => (await send(INSERT), await then(send)));
         await (error ? assert.rejects(call, error as Error, name) : call);
         assert.equal(await committed(dialect), rows, name);
+
+        await outside(INSERT);
+        assert.equal(await committed(dialect), 1, `a write through the pool, after a work that ${name}`);
+      }
+    });
+
+    test(`${library} on ${dialect} commits nothing of a branch that outlives the failed work`, async (t) => {
+      const [transact, close] = await open(dialect);
+      t.after(close);
+      let branch: Promise<void> | undefined;
+      await assert.rejects(transact(lock, (send) => {
+        branch = (async () => {
+          for (let id = 1; id < 1000; id++) await send(`INSERT INTO account VALUES (${id})`);
+        })();
+        return Promise.all([branch, sleep(5).then(() => Promise.reject(failure))]);
+      }), RangeError);
+      await branch!.catch(() => {});
+      assert.equal(await committed(dialect), 0);
+    });
+
+    test(`${library} on ${dialect} sends as many statements for a hundred keys as for one`, async (t) => {
+      const [transact, close] = await open(dialect);
+      t.after(close);
+      await transact(lock, () => {}); // This opens the connection.
+      const driver = dialect === "postgres" ? require("pg").Client : require("mysql2").Connection;
+      const { mock } = t.mock.method(driver.prototype, "query");
+
+      // PostgreSQL: BEGIN, the fence, the last check, COMMIT and, with an ORM, the question whether that has committed.
+      // MySQL: BEGIN, two for the fence, two for autocommit, two for the savepoint, and COMMIT.
+      const want = dialect === "mysql" ? 8 : library === "a pool" ? 4 : 5;
+      for (const locks of [lock, client.multi(Array.from({ length: 100 }, (_, i) => client.mutex(`many/${i}`)))]) {
+        mock.resetCalls();
+        await transact(locks, () => {});
+        assert.equal(mock.callCount(), want);
       }
     });
   }
+
+  test(`${library} on mysql commits no statement after a deadlock`, async (t) => {
+    const [transact, close, outside] = await open("mysql");
+    t.after(close);
+    const victim = "INSERT INTO account VALUES (2)";
+    const next = "INSERT INTO account VALUES (3)";
+
+    for (const [name, collide] of Object.entries<(send: Send) => PromiseLike<unknown>>({
+      "a caught error": (send) => send(victim).then(undefined, () => send(next)),
+      "a queued statement": (send) => Promise.all([send(victim), send(next)]),
+    })) {
+      // The rival has written more, so it survives. It waits for the work's row, while the work waits for one of its rows.
+      const rival = await admins.mysql.getConnection();
+      await rival.query("BEGIN");
+      await rival.query(`INSERT INTO account VALUES (2), ${Array.from({ length: 200 }, (_, i) => `(${1000 + i})`)}`);
+      let rivalEnded: Promise<unknown> | undefined;
+      await assert.rejects(transact(lock, async (send) => {
+        await send(INSERT);
+        rivalEnded = rival.query(INSERT).then(() => rival.query("ROLLBACK"));
+        await collide(send);
+      }), (error) => !(error instanceof PawlError), name);
+      await rivalEnded;
+      rival.release();
+
+      await outside("INSERT INTO account VALUES (4)");
+      assert.deepEqual((await admins.mysql.query("SELECT id FROM account"))[0], [{ id: 4 }], name);
+      await committed("mysql");
+    }
+  });
+
+  test(`${library} lets a once job retry after a commit that is refused for serialization`, async (t) => {
+    const [transact, close] = await open("postgres");
+    t.after(close);
+    const once = client.once(`refused/${library}`, 3_600_000);
+    const job = (state: string) => transact(once, async (send) => void await send(`INSERT INTO refused VALUES ('${state}')`));
+
+    await assert.rejects(job("40001"), (error) => !(error instanceof PawlError));
+    await assert.rejects(job("23505"), (error) => !(error instanceof PawlError)); // Any other refusal counts as a run.
+    await assert.rejects(job("23505"), LockHeldError);
+  });
 }
+
+test("a serialization error of a commit hook does not let a committed once job run again", async (t) => {
+  const db = new Sequelize(postgres, { logging: false });
+  t.after(() => db.close());
+  const once = client.once("hooked", 3_600_000);
+  const hook = async () => void await admins.postgres.query("INSERT INTO refused VALUES ('40001')");
+  await assert.rejects(once.transaction(db, "postgres", (tx) => tx.afterCommit(hook)), { code: "40001" });
+  await assert.rejects(once.transaction(db, "postgres", () => {}), LockHeldError);
+});
+
+test("a connection whose autocommit is off stays that way", async (t) => {
+  const db = mysqlPromises.createPool({ uri: mysql, connectionLimit: 1 });
+  t.after(() => db.end());
+  await db.query("SET autocommit = 0");
+  await lock.transaction(db, "mysql", () => {});
+  assert.deepEqual((await db.query("SELECT CONCAT(@@autocommit + 0) AS state"))[0], [{ state: "0" }]);
+});
+
+test("a connection whose autocommit can't be restored is closed", async (t) => {
+  const db = mysqlPromises.createPool({ uri: mysql, connectionLimit: 1 });
+  t.after(() => db.end());
+  const failing = {
+    async getConnection() {
+      const connection = await db.getConnection();
+      const query = connection.query.bind(connection);
+      return Object.assign(connection, { query: (sql: string) => (sql === "SET autocommit = 1" ? Promise.reject(failure) : query(sql)) });
+    },
+  };
+  await lock.transaction(failing, "mysql", () => {});
+  await db.query(INSERT);
+  assert.equal(await committed("mysql"), 1);
+});
+
+test("on MySQL, what a TypeORM subscriber writes after the transaction is committed immediately", async (t) => {
+  const db = await new DataSource({ type: "mysql", url: mysql }).initialize();
+  t.after(() => db.destroy());
+  const seen: unknown[] = [];
+  const audit = async ({ manager }: { manager: DataSource["manager"] }) => {
+    await manager.query(INSERT);
+    seen.push((await admins.mysql.query("SELECT id FROM account"))[0]);
+  };
+  db.subscribers.push({ afterTransactionCommit: audit, afterTransactionRollback: audit });
+
+  await lock.transaction(db, "mysql", () => {});
+  await committed("mysql");
+  await assert.rejects(lock.transaction(db, "mysql", () => Promise.reject(failure)), RangeError);
+  await committed("mysql");
+  assert.deepEqual(seen, [[{ id: 1 }], [{ id: 1 }]]);
+});
+
+test("a repository, a query builder or a callback of a failed work gets the refusal too", async (t) => {
+  const refusal = /it has failed, so it takes no more statements/;
+  const Account = new EntitySchema<{ id: number }>({ name: "account", columns: { id: { type: "int", primary: true } } });
+  const typeOrm = await new DataSource({ type: "postgres", url: postgres, entities: [Account] }).initialize();
+  t.after(() => typeOrm.destroy());
+  let late = async (): Promise<unknown> => undefined;
+  const failAfter = (write: typeof late) => ((late = write), Promise.reject(failure));
+
+  await assert.rejects(lock.transaction(typeOrm, "postgres", (tx) => {
+    const accounts = tx.getRepository(Account);
+    return failAfter(() => accounts.insert({ id: 1 }));
+  }), RangeError);
+  await assert.rejects(late, refusal);
+
+  await assert.rejects(lock.transaction(drizzlePostgres(admins.postgres as never), "postgres", (tx) => {
+    const insert = tx.insert(pgTable("account", { id: integer() }));
+    return failAfter(async () => await insert.values({ id: 1 }));
+  }), RangeError);
+  await assert.rejects(late, (error: Error) => refusal.test(String(error.cause)));
+
+  await assert.rejects(lock.transaction(admins.postgres, "postgres", (tx) => {
+    const query = tx.query as (sql: string, callback: (error: unknown) => void) => unknown;
+    return failAfter(() => new Promise((resolve) => query(INSERT, resolve)));
+  }), RangeError);
+  assert.match(String(await late()), refusal);
+  assert.equal(await committed(), 0);
+});
+
+test("a healthy statement that the work does not await is still sent", async () => {
+  let late: Promise<unknown> | undefined;
+  await lock.transaction(admins.postgres, "postgres", (tx) => void (late = tx.query("SELECT 1").then(() => tx.query(INSERT))));
+  await late;
+  assert.equal(await committed(), 1);
+});
+
+test("a connection that PostgreSQL closes between two statements gives its reason", async () => {
+  await assert.rejects(lock.transaction(admins.postgres, "postgres", async (tx) => {
+    const ended = new Promise((resolve) => (tx as unknown as NodeJS.EventEmitter).once("end", resolve));
+    await tx.query("SET LOCAL idle_in_transaction_session_timeout = 100");
+    await ended;
+    await tx.query(INSERT);
+  }), /idle-in-transaction timeout/);
+});
+
+test("the limit on the wait for the fence's row does not apply to the work", async (t) => {
+  const db = pgPool("-c lock_timeout=1h");
+  t.after(() => db.end());
+  for (const key of ["k", "not ASCII: é"]) {
+    const { rows } = await client.mutex(key, { waitMs: 0 }).transaction(db, "postgres", (tx) => tx.query("SHOW lock_timeout"));
+    assert.equal(rows[0].lock_timeout, "1h");
+  }
+});
+
+test("the fence waits for its rows for the rest of the wait limit, and at least 5 s", async (t) => {
+  const db = pgPool();
+  t.after(() => db.end());
+  await db.query(`CREATE FUNCTION tell() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+      RAISE '%', extract(epoch FROM current_setting('lock_timeout')::interval);
+    END $$;
+    CREATE TRIGGER tell BEFORE INSERT ON pawl_fence FOR EACH ROW WHEN (NEW.resource LIKE 'tell%') EXECUTE FUNCTION tell()`);
+  const seconds = (locks: Locks) => locks.transaction(db, "postgres", () => NaN).catch((error) => Number(error.message));
+  const minutes = async (locks: Locks) => Math.ceil(await seconds(locks) / 60);
+  const hourly = new MemoryClient({ waitMs: 3_600_000 });
+
+  assert.equal(await seconds(client.mutex("tell")), 0);
+  assert.equal(await seconds(client.mutex("tell", { waitMs: 0 })), 5);
+  assert.equal(await seconds(client.mutex("tell é", { waitMs: 0 })), 5);
+  assert.equal(await minutes(hourly.mutex("tell")), 60);
+  assert.equal(await minutes(hourly.multi([hourly.mutex("tell")])), 60);
+  assert.equal(await minutes(hourly.multi([hourly.mutex("tell")], { waitMs: 7_200_000 })), 120);
+  assert.equal(await minutes(hourly.multi([hourly.mutex("tell", { waitMs: 600_000 })], { waitMs: 7_200_000 })), 10);
+
+  const rival = await hourly.mutex("tell").acquire();
+  const [left] = await Promise.all([seconds(hourly.mutex("tell")), sleep(300).then(rival.release)]);
+  assert.ok(left < 3599.8, `got ${left} s after a wait of 0.3 s, want less than the rest of an hour`);
+});
+
+test("on MySQL, a row that stays blocked is an UnavailableError, and other keys are not blocked", async (t) => {
+  const db = mysqlPromises.createPool({ uri: mysql, connectionLimit: 1 });
+  t.after(() => db.end());
+  await db.query("SET innodb_lock_wait_timeout = 1");
+  await db.query("DELETE FROM pawl_fence");
+  const four = client.multi(["a", "b", "c", "d"].map((key) => client.mutex(key)));
+  for (const locks of [four, client.mutex("e")]) await locks.transaction(db, "mysql", () => {});
+  await db.query("ANALYZE TABLE pawl_fence"); // From now on, MySQL prefers to scan the small table.
+
+  const stranger = new MemoryClient();
+  await four.transaction(admins.mysql, "mysql", async () => {
+    for (const key of ["e", "bb"]) await client.mutex(key).transaction(db, "mysql", () => {});
+    await assert.rejects(stranger.mutex("a").transaction(db, "mysql", () => {}), UnavailableError);
+  });
+});
 
 test("a pool of mysql2 with callbacks gives a connection with promises", async (t) => {
   const db = mysqlCallbacks.createPool(mysql);
@@ -170,14 +398,44 @@ test("a lock error of a commit hook does not deny the commit", async (t) => {
   assert.equal(await committed(), 1);
 });
 
+test("a commit hook that waits for the call's own key fails immediately", async (t) => {
+  const db = new Sequelize(postgres, { logging: false });
+  t.after(() => db.close());
+  const hook = async () => void await lock.acquire({ waitMs: 20_000 });
+  await assert.rejects(lock.transaction(db, "postgres", (tx) => tx.afterCommit(hook)), (error: Error) => error.cause instanceof DeadlockError);
+});
+
+test("Drizzle on one connection takes one call after another, and refuses one that overlaps", async (t) => {
+  const [pgConnection, mysqlConnection] = [await admins.postgres.connect(), await mysqlPromises.createConnection(mysql)];
+  t.after(() => Promise.all([pgConnection.release(), mysqlConnection.end()]));
+  const drizzles = { postgres: drizzlePostgres(pgConnection as never), mysql: drizzleMysql(mysqlConnection) };
+
+  for (const dialect of ["postgres", "mysql"] as const) {
+    const db = drizzles[dialect] as typeof drizzles.mysql; // TypeScript can't call their union.
+    await Promise.all([1, 2].map((id) => lock.transaction(db, dialect, async (tx) => {
+      await tx.execute(`INSERT INTO account VALUES (${id})`);
+      await assert.rejects(client.mutex("other").transaction(db, dialect, () => {}), { name: "TypeError", message: /give it a pool/ });
+    })));
+    await db.execute("INSERT INTO account VALUES (3)");
+    assert.equal(await committed(dialect), 3);
+  }
+});
+
+test("Sequelize 7 is told not to join an enclosing transaction", async (t) => {
+  const db = new Sequelize(postgres, { logging: false });
+  t.after(() => db.close());
+  assert.equal(await lock.transaction(db, "postgres", (tx) => Reflect.get(tx, "options").nestMode), "separate");
+});
+
 test("a call notices that another one has replaced its transaction on a shared connection", async (t) => {
   const connection = await admins.postgres.connect();
   t.after(() => connection.release());
-  const db = drizzlePostgres(connection as never);
+  const query = (sql: string) => connection.query(sql);
+  const db = { totalCount: 1, connect: async () => ({ query, on() {}, off() {}, release() {} }) };
   let resume = () => {};
   let other: Promise<unknown> | undefined;
-  await assert.rejects(lock.transaction(db, "postgres", async (tx) => {
-    await tx.execute(INSERT);
+  await assert.rejects(lock.transaction(db, "postgres", async () => {
+    await connection.query(INSERT);
     await connection.query("ROLLBACK");
     await new Promise((begun) => {
       other = client.mutex("other").transaction(db, "postgres", () => new Promise<void>((resolve) => begun(resume = resolve)));
@@ -187,12 +445,32 @@ test("a call notices that another one has replaced its transaction on a shared c
   assert.equal(await committed(), 0);
 });
 
-test("a multi fences each key", async () => {
-  const both = client.multi([lock, client.mutex("z")]);
-  assert.equal(await both.transaction(admins.postgres, "postgres", (_, { lease }) => lease("z").key), "z");
-  await admins.postgres.query("UPDATE pawl_fence SET exclusive = 2 * exclusive WHERE resource = 'z'");
-  await assert.rejects(both.transaction(admins.postgres, "postgres", () => assert.fail("the work was called")), StaleTokenError);
-});
+for (const dialect of ["postgres", "mysql"] as const) {
+  // The second key decides whether the keys are fenced in one batch.
+  for (const last of ["z", "z 100% 'quoted' \\ ?", "é"]) {
+    test(`on ${dialect}, a multi fences each key, up to ${last}`, async () => {
+      const both = client.multi([lock, client.mutex(last)]);
+      const db = admins[dialect];
+      const refused = () => both.transaction(db, dialect, () => assert.fail("the work was called"));
+      await db.query("DELETE FROM pawl_fence");
+      const earlier = await client.mutex(last).run((lease) => lease);
+      await client.mutex(last).transaction(db, dialect, () => {});
+
+      // lease.fence finds the row that the call has written, with its token and the name of its lock.
+      await both.transaction(db, dialect, async (tx, { lease }) => {
+        await assert.rejects(earlier.fence(tx, dialect), new RegExp(`has seen ${lease(last).token}\\.`));
+      });
+
+      for (const column of ["exclusive", "shared"]) {
+        await db.query(`UPDATE pawl_fence SET exclusive = 0, shared = 0`);
+        await db.query(`UPDATE pawl_fence SET ${column} = ${2n ** 62n} WHERE resource <> 'k'`);
+        await assert.rejects(refused, StaleTokenError, column);
+      }
+      await db.query("UPDATE pawl_fence SET shared = 0, lock_name = 'another' WHERE resource <> 'k'");
+      await assert.rejects(refused, /it belongs to lock "another"/);
+    });
+  }
+}
 
 test("only a once whose work was called counts as a run", async () => {
   const [once, down] = [client.once("job", 3_600_000), pgPool()];
@@ -209,16 +487,13 @@ test("no work starts after a loss", async (t) => {
   assert.equal(work.mock.callCount(), 0);
 });
 
-test("a transaction sends seven statements of its own, and an error of the work costs no connection", async (t) => {
+test("an error of the work costs no connection", async (t) => {
   const db = pgPool();
   t.after(() => db.end());
-  const queries: { callCount(): number }[] = [];
-  db.on("connect", (connection) => queries.push(t.mock.method(connection, "query").mock));
-
-  await lock.transaction(db, "postgres", () => {});
-  assert.equal(queries[0].callCount(), 7); // A transaction with lease.fence and a last SELECT 1 has six.
+  const connect = t.mock.fn();
+  db.on("connect", connect);
   for (let i = 0; i < 3; i++) await assert.rejects(lock.transaction(db, "postgres", () => Promise.reject(failure)));
-  assert.equal(queries.length, 1);
+  assert.equal(connect.mock.callCount(), 1);
 });
 
 test("tcp_user_timeout does not delay the keepalives", async () => {
@@ -246,10 +521,10 @@ test("the TTL and the maximum hold only tighten PostgreSQL's limits, and only fo
   assert.equal(await both.transaction(db, "postgres", show), "45 15 3 10min 10min 90000");
   assert.equal(await show(db), "1000 20 9 0 1h 90000");
 
-  // A timeout closes the connection, which would crash the process with Drizzle.
+  // The other timeouts close the connection, which would crash the process with Drizzle.
   const limited = client.mutex("k", { ttlMs: 30_000, maxHoldMs: 600_000 });
   const { rows } = await limited.transaction(drizzlePostgres(db as never), "postgres", (tx) => tx.execute(SHOW));
-  assert.equal(rows[0].limits, "15 5 3 0 1h 90000");
+  assert.equal(rows[0].limits, "15 5 3 0 10min 90000");
 });
 
 test("a mistake is refused before the lock is taken", async (t) => {
@@ -264,11 +539,17 @@ test("a mistake is refused before the lock is taken", async (t) => {
     [() => lock.transaction(db, "oracle" as never, work), /dialect is oracle/],
     [() => lock.transaction(db, work as never, undefined as never), /three arguments/],
     [() => lock.transaction(db, "sqlite", work), /node:sqlite or better-sqlite3/],
+    [() => lock.transaction(db, "mysql", work), /the database is PostgreSQL: pass postgres/],
+    [() => lock.transaction(admins.mysql, "postgres", work), /the database is MySQL: pass mysql/],
+    [() => lock.transaction(knex({ client: "mssql" }), "postgres", work), /the database is mssql/],
+    [() => Reflect.apply(lock.transaction, lock, [db, "postgres", work, { waitMs: 0 }]), /takes no options: pass them to mutex or multi/],
+    [() => Reflect.apply(client.multi([lock]).transaction, lock, [db, "postgres", work, {}]), /takes no options/],
     [() => client.semaphore("k", 2).transaction(db, "postgres", work), /one holder at a time/],
     [() => client.multi([client.mutex("a"), client.readLock("k")]).transaction(db, "postgres", work), /on "k": the fence admits/],
   ] as const) {
     await assert.rejects(call, { name: "TypeError", message });
   }
+  await assert.rejects(client.multi([lock, client.mutex("z".repeat(513))]).transaction(db, "postgres", work), { name: "RangeError", message: /1 to 512 bytes/ });
 });
 
 interface Sqlite {
