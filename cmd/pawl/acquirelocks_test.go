@@ -23,7 +23,7 @@ func TestWhatAWaitInVainPrints(t *testing.T) {
 		code  int
 		want  string
 	}{
-		{2 * time.Second, false, exitBusy, `pawl: waiting for "c", .* you are 1st of 1 waiting\n +meanwhile you hold "a"\n.*\n` + gaveUp},
+		{2 * time.Second, false, exitBusy, `pawl: waiting for "c", .* you are 1st of 1 waiting\n +give up: .*\n` + gaveUp},
 		{2 * time.Second, true, exitBusy, gaveUp},
 		{200 * time.Millisecond, false, 9, `gave up on "c" after 200ms: .* exit 9`},
 		{2 * time.Second, false, exitOK, ""}, // no output, so cron sends no mail

@@ -1,0 +1,101 @@
+package pawl
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/pawlock/pawl/internal/multiwait"
+)
+
+// A lobby lets the Multis of one client wait for each other, as [multiwait.Lobby] decides.
+type lobby struct {
+	mu   sync.Mutex
+	rule multiwait.Lobby // guarded by mu, as are the fields of its visits
+}
+
+// A visit is one call of a Multi in its client's lobby.
+type visit struct {
+	multiwait.Visit
+	lobby *lobby
+	woken chan struct{} // closed if the departure of another visit has admitted this one
+}
+
+// enter begins a visit for the exclusive keys of m. The caller must end it with leave or leaveAfter.
+func (b *lobby) enter(ctx context.Context, m *Multi) *visit {
+	v := &visit{lobby: b, woken: make(chan struct{})}
+	v.Wake = func() { close(v.woken) }
+	v.Keys = make([]string, 0, len(m.locks))
+	for _, l := range m.locks {
+		nested, _ := l.checkNesting(ctx) // the rival on such a key would be the caller itself
+		if l.exclusive() && !nested {
+			v.Keys = append(v.Keys, l.key)
+		}
+	}
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.rule.Enter(&v.Visit)
+	return v
+}
+
+// blocker returns the key for which v must wait, and whether it must.
+func (v *visit) blocker() (key string, blocked bool) {
+	v.lobby.mu.Lock()
+	defer v.lobby.mu.Unlock()
+	if v.Admitted {
+		return "", false
+	}
+	key, _ = v.lobby.rule.Blocker(&v.Visit)
+	return key, true
+}
+
+// await returns when v is admitted. That is at the latest at the time until on c's clock, or when ctx is
+// done or c is closed.
+func (v *visit) await(ctx context.Context, c *Client, until time.Duration) {
+	ctx, stop := c.whileOpen(ctx)
+	defer stop()
+	for admitted := false; !admitted; {
+		timer := time.NewTimer(min(multiwait.Brief, until-c.now().At))
+		select {
+		case <-v.woken:
+		case <-timer.C:
+		case <-ctx.Done():
+		}
+		timer.Stop()
+
+		v.lobby.mu.Lock()
+		if ctx.Err() != nil || c.now().At >= until {
+			v.lobby.rule.Admit(&v.Visit)
+		} else {
+			v.lobby.rule.Tolerate(&v.Visit)
+		}
+		admitted = v.Admitted
+		v.lobby.mu.Unlock()
+	}
+}
+
+func (v *visit) leave() {
+	v.lobby.mu.Lock()
+	defer v.lobby.mu.Unlock()
+	v.lobby.rule.Leave(&v.Visit)
+}
+
+// leaveAfter leaves when l has ended, and the store has responded to its release. A Multi that was
+// admitted before that response would find the key held.
+func (v *visit) leaveAfter(l *Lease) {
+	k := l.claim
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	l.endWith(v, func(error) {
+		go func() {
+			k.mu.Lock()
+			releasing := k.releasing
+			k.mu.Unlock()
+			if releasing != nil {
+				<-releasing
+			}
+			v.leave()
+		}()
+	})
+}
