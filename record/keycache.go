@@ -32,8 +32,9 @@ type keyState struct {
 	snapshot // used only by the owner
 	timing
 	waiters backlog.Waiters
-	losses  []loss // used only by the owner
-	users   int    // goroutines between enter and leave; guarded by keyCache.mu
+	queued  map[string]bool // the IDs of this client's waiters in the record; used only by the owner
+	losses  []loss          // used only by the owner
+	users   int             // goroutines between enter and leave; guarded by keyCache.mu
 }
 
 const maxNewKeys = 4096 // after this many new keys, the unused ones are evicted
@@ -45,7 +46,7 @@ func (m *keyCache) enter(key ownerID) *keyState {
 	k := m.keys[key]
 	if k == nil {
 		if len(m.keys) >= m.busy+maxNewKeys {
-			maps.DeleteFunc(m.keys, func(_ ownerID, k *keyState) bool { return k.users == 0 && k.waiters.Empty() })
+			maps.DeleteFunc(m.keys, func(_ ownerID, k *keyState) bool { return k.unused() })
 			m.busy = len(m.keys)
 		}
 		if m.keys == nil {
@@ -57,6 +58,10 @@ func (m *keyCache) enter(key ownerID) *keyState {
 	k.users++
 	return k
 }
+
+// unused reports whether k may be evicted. It is called with keyCache.mu held. A key without users has no
+// owner, so its losses can be read.
+func (k *keyState) unused() bool { return k.users == 0 && k.waiters.Empty() && !k.holdsBack() }
 
 func (m *keyCache) leave(k *keyState) {
 	m.mu.Lock()
