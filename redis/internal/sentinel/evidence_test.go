@@ -124,6 +124,33 @@ func TestReplicasConfirmTheirMasterOnlyTogether(t *testing.T) {
 	}
 }
 
+// A sentinel counts a replica with replica-announced no, and may promote it, but does not list it.
+func TestAHiddenReplicaMustFollowItsMasterToo(t *testing.T) {
+	const (
+		master   = "*2\r\n$10\r\nnum-slaves\r\n$1\r\n2\r\n"
+		replicas = "*1\r\n*4\r\n$2\r\nip\r\n$8\r\n10.0.0.2\r\n$4\r\nport\r\n$4\r\n6379\r\n"
+		refusal  = "-NOPERM\r\n"
+		listed   = "slave0:ip=10.0.0.2,port=6379,state=online,offset=1,lag=0\r\n"
+		hidden   = "slave1:ip=10.0.0.3,port=6379,state=online,offset=1,lag=0\r\n"
+	)
+	conn := struct {
+		io.Reader
+		io.Writer
+	}{strings.NewReader(master + replicas + refusal + refusal), io.Discard}
+	view, err := askSentinel(conn, &storeurl.URL{Path: "m"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for info, want := range map[string]bool{listed: false, listed + hidden: true} {
+		var e evidence
+		e.noteSentinel(view, asked)
+		e.noteInfo(theMaster, info, asked)
+		if got := e.trusts(theMaster, asked); got != want {
+			t.Errorf("%q: got trust: %t, want %t", info, got, want)
+		}
+	}
+}
+
 func TestEvidenceCoversTheRequestsOfTwoSeconds(t *testing.T) {
 	var e evidence
 	view := sentinelView{master: theMaster, listsPeers: true}
