@@ -84,6 +84,19 @@ for (const [name, lockHome, found, lost] of [
   });
 }
 
+for (const renews of [false, true]) {
+  test(`a lease that ends during its lookup is ${renews ? "lost if the earlier master has renewed it" : "no loss"}`, async (t) => {
+    const s = scene(t);
+    const claim = await s.acquire({ ttl: 700 });
+    s.delay.lookup = 300;
+    await s.replace();
+    await s.pass(100);
+    if (renews) await s.renew(claim);
+    await s.pass(400);
+    assert.equal(s.greetings.find(({ checked }) => checked === "new:1").lost, renews);
+  });
+}
+
 for (const removed of [false, true]) {
   test(`a heartbeat ${removed ? "that only the times show vouches for no" : "on the roll vouches for a"} lease`, async (t) => {
     const s = scene(t);

@@ -180,6 +180,23 @@ func TestOnlyAHeartbeatThatIsOnTheRollVouchesForALease(t *testing.T) {
 	}
 }
 
+func TestALeaseThatEndsDuringItsLookupIsLostOnlyIfItWasRenewed(t *testing.T) {
+	c := lease(700 * ms)
+	for renews, want := range map[bool]string{false: "", true: ReportLost} {
+		withLease(t, c, func(t *testing.T, f *fakeStore, r *Client) {
+			f.become(fakeMaster{id: "b", lookupDelay: 300 * ms})
+			time.Sleep(HeartbeatEvery + 100*ms)
+			if renews {
+				_, _ = r.Extend(t.Context(), c, granted) // the earlier master still responds
+			}
+			time.Sleep(1 * s)
+			if g, ok := f.checkIn("b"); !ok || g.Report != want {
+				t.Errorf("renews is %v: got the check-in %+v, want the report %q", renews, g, want)
+			}
+		})
+	}
+}
+
 func TestASlowServerGetsFewProbes(t *testing.T) {
 	withLease(t, lease(30*s), func(t *testing.T, f *fakeStore, r *Client) {
 		f.become(fakeMaster{id: "a", delay: 700 * ms})

@@ -29,15 +29,21 @@ export interface Sent {
   had: boolean;
 }
 
+/** Returns when the holder stops at the latest, because it allows for drift. */
+function reliedOnUntil({ sent, ttl }: Entry): number {
+  return sent + ttl - Math.min(ttl / 100, HEARTBEAT_EVERY);
+}
+
 /**
- * Reports whether a master that has the lease for another leftMs keeps it as long as its holder relies on it.
+ * Reports whether a master that has the lease for another leftMs keeps it as long as its holder relies on it. That is also
+ * true of a lease that has reached its own end during the lookup.
  *
  * A negative leftMs says that the master has the grant, but not the lease. If that can't have expired yet, another client has
  * released it, which is no loss.
  */
-export function keeps({ sent, ttl, firstEnd }: Entry, leftMs: number, now: number): boolean {
-  if (leftMs < 0) return now < firstEnd;
-  return leftMs > 0 && now + leftMs + Math.min(ttl / 100, HEARTBEAT_EVERY) >= sent + ttl;
+export function keeps(lease: Entry, leftMs: number, now: number): boolean {
+  if (leftMs < 0 && now < lease.firstEnd) return true;
+  return now + Math.max(leftMs, 0) >= reliedOnUntil(lease);
 }
 
 function isCurrent({ sent, ttl }: Entry, now: number): boolean {
@@ -89,7 +95,7 @@ export class Ledger {
   /** The next check-in must report the loss, because the renewal may have reached a new master first. */
   lost(id: string, now: number): void {
     const entry = this.#entries.get(id);
-    if (entry?.token && now < entry.sent + entry.ttl) this.#lost = { entry, at: now };
+    if (entry?.token && now < reliedOnUntil(entry)) this.#lost = { entry, at: now };
     this.#entries.delete(id);
   }
 
@@ -103,8 +109,9 @@ export class Ledger {
     this.#used = now;
   }
 
-  has(id: string): boolean {
-    return this.#entries.has(id);
+  /** Returns the entry id as of its last request, if somebody still relies on it. */
+  latest(id: string): Entry | undefined {
+    return this.#entries.get(id);
   }
 
   /** Records that a master has been replaced or flushed, and returns the leases that were answered at vouched or later. */

@@ -79,10 +79,15 @@ async function missing({ store, ledger, all }: Sessions, session: Session, reque
   const gone: Entry[] = [];
   const lookUp = async (lease: Entry): Promise<void> => {
     const { owner, leftMs } = await store.lookup({ ...request, slot: lease.slot }, lease);
+    const latest = ledger.latest(lease.id);
+    if (!latest) return;
+
+    // The earlier master may have renewed a missing lease during the lookup, so that it has not expired.
+    const kept = keeps(leftMs > 0 ? lease : latest, leftMs, now());
     // The earlier master may still answer, which proves nothing, unless the roll has only moved away from it. Another shard has its own roll.
     const apart = store.home(lease.slot) !== store.home(session.slot);
-    const safe = owner === id || apart ? keeps(lease, leftMs, now()) : [...all.values()].some((other) => other.id === owner && other.covers(0, now()));
-    if (!safe && ledger.has(lease.id)) gone.push(lease);
+    const safe = owner === id || apart ? kept : [...all.values()].some((other) => other.id === owner && other.covers(0, now()));
+    if (!safe) gone.push(lease);
   };
   for (let i = 0; i < leases.length; i += CONCURRENT_LOOKUPS) await Promise.all(leases.slice(i, i + CONCURRENT_LOOKUPS).map(lookUp));
   return gone;
