@@ -28,7 +28,12 @@ type client struct {
 
 func newClient(t *testing.T, d *database) *client {
 	t.Helper()
-	config, err := pgx.ParseConfig("postgres://postgres@" + d.server.Addr + "/" + d.name + "?sslmode=disable&default_query_exec_mode=exec")
+	return newClientAt(t, d, d.server.Addr)
+}
+
+func newClientAt(t *testing.T, d *database, addr string) *client {
+	t.Helper()
+	config, err := pgx.ParseConfig("postgres://postgres@" + addr + "/" + d.name + "?sslmode=disable&default_query_exec_mode=exec")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,7 +172,23 @@ func TestNobodyListensBehindPgBouncer(t *testing.T) {
 func TestTheServerEndsAListenerThatIsSilent(t *testing.T) {
 	t.Parallel()
 	d := postgres(t)
-	waiter := newClient(t, d)
+	if got := timeoutsOfListener(t, newClient(t, d)); !strings.HasPrefix(got, "2min 120000") {
+		t.Errorf("got the timeouts %q, want two minutes each", got)
+	}
+}
+
+// Like a plain proxy, pgagroal passes the server's process ID on. But it shares the session.
+func TestAListenerBehindAProxySetsNoTimeout(t *testing.T) {
+	t.Parallel()
+	d := postgres(t)
+	proxy := testserver.StartProxy(t, d.server.Addr)
+	if got := timeoutsOfListener(t, newClientAt(t, d, proxy.Addr)); !strings.HasPrefix(got, "0 0") {
+		t.Errorf("got the timeouts %q, want none", got)
+	}
+}
+
+// timeoutsOfListener makes waiter listen, and returns that session's timeouts.
+func timeoutsOfListener(t *testing.T, waiter *client) string {
 	var timeouts []string
 	waiter.listens = func(conn *pgx.Conn) {
 		results, _ := conn.PgConn().Exec(t.Context(), "SHOW idle_session_timeout; SHOW tcp_user_timeout").ReadAll()
@@ -180,7 +201,5 @@ func TestTheServerEndsAListenerThatIsSilent(t *testing.T) {
 	waiter.await(t, 1, listen)
 	waiter.mu.Lock()
 	defer waiter.mu.Unlock()
-	if got := strings.Join(timeouts, " "); !strings.HasPrefix(got, "2min 120000") {
-		t.Errorf("got the timeouts %q, want two minutes each", got)
-	}
+	return strings.Join(timeouts, " ")
 }
