@@ -4,30 +4,15 @@ import (
 	"database/sql"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 	"github.com/pawlock/pawl/sqlstore"
 )
 
-func TestATransactionThatKeepsALockIsNamed(t *testing.T) {
-	t.Parallel()
-	url := "postgres://postgres@" + testserver.SharedPostgres(t).Addr + "/" + newPostgres(t) + "?sslmode=disable&connect_timeout=60"
-	db, err := sql.Open("pgx", url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer db.Close()
-	if err := sqlstore.Migrate(t.Context(), db, sqlstore.PostgreSQL); err != nil {
-		t.Fatal(err)
-	}
-	client, err := pawl.New(sqlstore.New(db, sqlstore.PostgreSQL), &pawl.Options{TTL: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	expect := func(line string, code int, words ...string) {
+// expectOf returns a function that runs a command line on the store at url, and checks its exit code and
+// its output.
+func expectOf(t *testing.T, url string) func(line string, code int, words ...string) {
+	return func(line string, code int, words ...string) {
 		t.Helper()
 		var out, messages strings.Builder
 		got := (&program{out: &out, err: &messages}).execute(append(strings.Fields(line), "--url", url))
@@ -40,34 +25,53 @@ func TestATransactionThatKeepsALockIsNamed(t *testing.T) {
 			}
 		}
 	}
-	for format, want := range map[string]string{"": `"k" is blocked: `, " --json": `"blocked_by":"`} {
-		lease, err := client.Mutex("k").Acquire(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		tx, err := db.BeginTx(t.Context(), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := tx.Exec("SELECT FROM pawl_lock FOR KEY SHARE"); err != nil {
-			t.Fatal(err)
-		}
-		force := "force-release k --yes --id " + lease.ID() + format
-		expect(force, exitOK, want, "pg_terminate_backend")
-		expect("show k"+format, exitOK, want, "pg_terminate_backend")
-		expect(force, exitBusy, "nothing was done", "pg_terminate_backend")
-		if err := tx.Rollback(); err != nil {
-			t.Fatal(err)
-		}
-		expect("show k", exitOK, `"k" is free`)
-		_ = lease.Release(t.Context()) // fails, because the lock was force-released
+}
+
+func TestATransactionThatKeepsALockIsNamed(t *testing.T) {
+	t.Parallel()
+	path := testserver.SQLiteFile(t)
+	db, err := sql.Open("sqlite", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	if err := sqlstore.Migrate(t.Context(), db, sqlstore.SQLite); err != nil {
+		t.Fatal(err)
+	}
+	tx, err := db.BeginTx(t.Context(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := tx.Exec("DELETE FROM pawl_lock"); err != nil {
+		t.Fatal(err)
+	}
+
+	expect := expectOf(t, "sqlite://"+path)
+	expect("show k", exitOK, `"k" is blocked: `, "lsof")
+	expect("show k --json", exitOK, `"blocked_by":"`, "lsof")
+	expect("force-release k --yes --id "+strings.Repeat("0", 32), exitBusy, "nothing was done", "lsof")
+	if err := tx.Rollback(); err != nil {
+		t.Fatal(err)
+	}
+	expect("show k", exitOK, `"k" is free`)
+}
+
+func TestWhatOnlyPostgreSQLKnowsIsAConfigurationError(t *testing.T) {
+	t.Parallel()
+	url := "postgres://postgres@" + testserver.SharedPostgres(t).Addr + "/" + newPostgres(t) + "?sslmode=disable&connect_timeout=60"
+	db, err := sql.Open("pgx", url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	if err := sqlstore.Migrate(t.Context(), db, sqlstore.PostgreSQL); err != nil {
+		t.Fatal(err)
 	}
 
 	// These errors need a connection: only the server knows that fsync is off, and which parameters are
 	// valid settings.
-	expect("acquire k --require durable", exitConfig, "--require durable")
-	url += "&colour=blue"
-	expect("show k", exitConfig, `parameter "colour"`)
+	expectOf(t, url)("acquire k --require durable", exitConfig, "--require durable")
+	expectOf(t, url+"&colour=blue")("show k", exitConfig, `parameter "colour"`)
 }
 
 func TestShowTakesAnyLimit(t *testing.T) {

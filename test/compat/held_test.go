@@ -58,7 +58,6 @@ func TestTheTwoDeploysFromHeldLoseNoUpdate(t *testing.T) {
 			}{
 				{"held", "both", 2}, {"both", "held", 2}, // the first deploy
 				{"both", "fenced", 2}, {"fenced", "both", 2}, // the second
-				{"held", "fenced", 2}, // today's grant still waits for Held
 				{"fenced", "held", 1}, // so one deploy is not enough
 			} {
 				_, err := db.Exec("UPDATE account SET balance = 0")

@@ -15,8 +15,8 @@ import (
 	"github.com/pawlock/pawl/sqlstore"
 )
 
-// These tests cover a transaction that blocks a key, as sqlstore/blocked.go describes. test/compat
-// runs the real one of 0.22.0.
+// These tests cover an application's transaction that blocks grants: any write transaction on SQLite,
+// and on PostgreSQL one that has locked the key's row, as a foreign key does.
 
 func begin(t *testing.T, db *sql.DB, level sql.IsolationLevel) *sql.Tx {
 	t.Helper()
@@ -28,13 +28,12 @@ func begin(t *testing.T, db *sql.DB, level sql.IsolationLevel) *sql.Tx {
 	return tx
 }
 
-// block begins a transaction that takes the row lock of sqlstore.Held for the holder id of key.
+// block begins a transaction that blocks the grants of key, whose holder is id.
 func block(t *testing.T, db *sql.DB, d sqlstore.Dialect, key, id string) *sql.Tx {
 	t.Helper()
 	tx := begin(t, db, sql.LevelDefault)
 	query := map[sqlstore.Dialect]string{
 		sqlstore.PostgreSQL: fmt.Sprintf(`SELECT count(*) FROM (SELECT FROM pawl_lock WHERE strpos(state, '%s') > 0 FOR KEY SHARE) AS held`, id),
-		sqlstore.MySQL:      fmt.Sprintf(`SELECT count(*) FROM pawl_turn WHERE name = x'%x' LOCK IN SHARE MODE`, key),
 		sqlstore.SQLite:     fmt.Sprintf(`UPDATE pawl_lock SET version = version WHERE name = CAST(x'%x' AS TEXT) RETURNING 1`, key),
 	}[d]
 	var rows int
@@ -45,7 +44,8 @@ func block(t *testing.T, db *sql.DB, d sqlstore.Dialect, key, id string) *sql.Tx
 }
 
 func TestNobodyGetsABlockedKeyBeforeTheCommit(t *testing.T) {
-	eachDatabase(t, func(t *testing.T, d *database) {
+	t.Parallel()
+	test := func(t *testing.T, d *database) {
 		db := d.open()
 		a, b := sqlstore.New(db, d.dialect), sqlstore.New(d.open(), d.dialect)
 		held := acquire(t, a, mutex(t.Name(), 50*time.Millisecond))
@@ -56,11 +56,14 @@ func TestNobodyGetsABlockedKeyBeforeTheCommit(t *testing.T) {
 		busyBehindTransaction(t, b, next.Key)
 		want(t, "commit", tx.Commit(), nil)
 		acquire(t, b, next)
-	})
+	}
+	on(t, "PostgreSQL", postgres, test)
+	on(t, "SQLite", sqliteFile, test)
 }
 
 func TestABlockedKeyIsStillRenewedAndQueuedFor(t *testing.T) {
-	eachServer(t, func(t *testing.T, d *database) {
+	t.Parallel()
+	on(t, "PostgreSQL", postgres, func(t *testing.T, d *database) {
 		db := d.open()
 		a, b := sqlstore.New(db, d.dialect), sqlstore.New(d.open(), d.dialect)
 		held := acquire(t, a, mutex(t.Name(), time.Minute))
@@ -108,7 +111,7 @@ func TestABlockedKeyIsStillRenewedAndQueuedFor(t *testing.T) {
 // queued ahead of the renewals, neither they nor the renewals would get a response.
 func TestReadersOfTheSameClientStarveNoRenewal(t *testing.T) {
 	testserver.Needs(t, testserver.RaceDetector)
-	eachServer(t, func(t *testing.T, d *database) {
+	on(t, "PostgreSQL", postgres, func(t *testing.T, d *database) {
 		for _, readers := range []int{8, 80} {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()

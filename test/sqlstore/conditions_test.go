@@ -2,6 +2,7 @@ package sqlstore_test
 
 import (
 	"bytes"
+	"database/sql"
 	"fmt"
 	"testing"
 	"time"
@@ -56,12 +57,18 @@ func conditions(t *testing.T, d *database, key string) {
 	if d.dialect == sqlstore.SQLite {
 		return // SQLite allows only one writing transaction
 	}
-	held := acquire(t, d.backend(db), mutex(key, time.Hour))
+	acquire(t, d.backend(db), mutex(key, time.Hour))
 	r, err := store.Load(ctx, key)
 	want(t, "load", err, nil)
-	block(t, db, d.dialect, key, held.ID)
-	version, _, err := store.Swap(ctx, key, r.Version, record.Write{State: []byte(key), Until: soon, Grants: true})
+
+	// A transaction keeps the row locked, without changing it, until the grant's deadline has passed.
+	tx := begin(t, db, sql.LevelDefault)
+	_, err = tx.ExecContext(ctx, "SELECT 1 FROM pawl_lock FOR UPDATE")
+	want(t, "lock the row", err, nil)
+	deadline := time.Now().Add(500 * time.Millisecond)
+	time.AfterFunc(time.Until(deadline)+100*time.Millisecond, func() { _ = tx.Rollback() })
+	version, _, err := store.Swap(ctx, key, r.Version, record.Write{State: []byte(key), Before: deadline, Until: soon, Grants: true})
 	if version != "" || err != nil {
-		t.Errorf("%s: got the version %q and %v, want no grant beside a transaction", key, version, err)
+		t.Errorf("%s: got the version %q and %v, want no grant after its deadline", key, version, err)
 	}
 }

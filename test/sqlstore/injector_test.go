@@ -124,10 +124,10 @@ func send[T any](ctx context.Context, c *injectedConn, query string, named []sql
 // statementName returns a short name for a statement of package sqlstore.
 func statementName(query string) string {
 	for _, s := range [][2]string{
-		{"PRAGMA", "pragma"}, {"DELETE", "sweep"}, {"INTO pawl_turn", "turn"}, {"INSERT", "create"},
-		{"SKIP LOCKED", "grant"}, {"STRAIGHT_JOIN", "grant"}, {"UPDATE pawl_lock", "swap"},
-		{"AS one LEFT JOIN", "load"}, {"FOR NO KEY UPDATE", "await"}, {"IN SHARE MODE", "await"},
-		{"@@server_id", "session"}, {"FROM pawl_turn", "find-turn"},
+		{"PRAGMA", "pragma"}, {"DELETE", "sweep"}, {"INSERT", "create"},
+		{"SKIP LOCKED", "grant"}, {"UPDATE pawl_lock", "swap"},
+		{"AS one LEFT JOIN", "load"}, {"FOR NO KEY UPDATE", "await"},
+		{"@@server_id", "session"},
 	} {
 		if strings.Contains(query, s[0]) {
 			return s[1]

@@ -50,15 +50,9 @@ func TestUnusedKeysLeaveNoRow(t *testing.T) {
 			t.Fatal(err)
 		}
 		acquire(t, sqlstore.New(db, d.dialect), mutex("new", time.Minute))
-		tables := []string{"pawl_lock"}
-		if d.dialect == sqlstore.MySQL {
-			tables = append(tables, "pawl_turn")
-		}
-		for _, table := range tables {
-			var n int
-			if err := db.QueryRowContext(t.Context(), "SELECT count(*) FROM "+table).Scan(&n); err != nil || n != 2 {
-				t.Errorf("%s has %d rows, %v, want those of the two keys in use", table, n, err)
-			}
+		var n int
+		if err := db.QueryRowContext(t.Context(), "SELECT count(*) FROM pawl_lock").Scan(&n); err != nil || n != 2 {
+			t.Errorf("got %d rows, %v, want those of the two keys in use", n, err)
 		}
 		if _, err := b.Renew(t.Context(), held); err != nil {
 			t.Error(err)
@@ -79,32 +73,16 @@ func TestAMissingTableIsSaid(t *testing.T) {
 	})
 }
 
-// On MySQL, a key has two rows. A client that dies during the key's first acquire may leave only one.
-func TestHalfOfAKeyDoesNoHarm(t *testing.T) {
+func TestMySQLNeedsOnlyTheTablePawlLock(t *testing.T) {
 	t.Parallel()
-	test := func(t *testing.T, d *database) {
-		db := d.open()
-		run(t, db, "CREATE TRIGGER vanish BEFORE INSERT ON pawl_lock FOR EACH ROW SIGNAL SQLSTATE '45000'")
-		for _, key := range []string{"a", "young", "z"} {
-			if err := try(t, d.backend(db), mutex(key, time.Minute)); err == nil {
-				t.Fatal("the second row was written")
-			}
-		}
-		run(t, db, "DROP TRIGGER vanish", // and age two of the rows by years
-			`UPDATE pawl_turn SET state = REPLACE(state, '"day":2', '"day":1') WHERE name <> 'young'`)
-		for _, key := range []string{"m", "n", "o"} {
-			want(t, "a new key", cycles(t, d.backend(db), key), nil)
-		}
-		var names string
-		if err := db.QueryRow("SELECT GROUP_CONCAT(name ORDER BY name) FROM pawl_turn").Scan(&names); err != nil || names != "m,n,o,young" {
-			t.Errorf("pawl_turn has %q, %v, want m,n,o,young", names, err)
-		}
-		run(t, db, "DELETE FROM pawl_turn WHERE name = 'm'")
-		acquire(t, d.backend(db), mutex("m", time.Minute))
-		acquire(t, d.backend(db), mutex("young", time.Minute))
+	d := mariaDB(t)
+	db := d.open()
+	run(t, db, "DROP TABLE pawl_turn")
+	want(t, "migrate", sqlstore.Migrate(t.Context(), db, d.dialect), nil)
+	lifeOfAKey(t, d.dialect, d.open, "key")
+	if _, err := db.ExecContext(t.Context(), "SELECT 1 FROM pawl_turn"); err == nil {
+		t.Error("Migrate has created pawl_turn again")
 	}
-	on(t, "MariaDB", mariaDB, test)
-	on(t, "MySQL", mySQL, test)
 }
 
 // Without a strict sql_mode, MySQL would truncate the record, which makes it unreadable.

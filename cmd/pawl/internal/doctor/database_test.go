@@ -188,7 +188,7 @@ func TestMariaDB(t *testing.T) {
 	if r.Promises.Durable.Answer != doctor.No {
 		t.Errorf("sync_binlog is 0: got the promises %+v, want no durable one", r.Promises)
 	}
-	for _, flaw := range []string{"SET GLOBAL innodb_flush_log_at_trx_commit = 0", "ALTER TABLE pawl_turn ENGINE=MyISAM"} {
+	for _, flaw := range []string{"SET GLOBAL innodb_flush_log_at_trx_commit = 0", "ALTER TABLE pawl_lock ENGINE=MyISAM"} {
 		o.run(flaw)
 		o.run(expect(t, examine(t, url), "SQL-FLUSH", doctor.Fail))
 	}

@@ -78,7 +78,7 @@ func measuredStore(b *testing.B, store string) (url string, size func() int64) {
 	case "postgres":
 		return measuredDatabase(b, "postgres://postgres@"+testserver.StartPostgres(b).Addr+"/postgres", "SELECT 1", "SELECT pg_total_relation_size('pawl_lock')")
 	case "mariadb":
-		return measuredDatabase(b, "mysql://root@"+testserver.StartMariaDB(b).Addr+"/test", "ANALYZE TABLE pawl_lock, pawl_turn",
+		return measuredDatabase(b, "mysql://root@"+testserver.StartMariaDB(b).Addr+"/test", "ANALYZE TABLE pawl_lock",
 			"SELECT sum(data_length + index_length) FROM information_schema.tables WHERE table_schema = 'test'")
 	case "sqlite":
 		return measuredDatabase(b, "sqlite://"+testserver.SQLiteFile(b), "SELECT 1", "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size")
