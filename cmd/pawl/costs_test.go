@@ -47,7 +47,7 @@ var ordinaryCosts = []struct {
 	{"NATS", meteredNATS, cost{1, 1, 2}, cost{}},
 	// Four of the logins look for a second primary, at both addresses of each standby.
 	{"PostgreSQL", meteredPostgres, cost{5, 5, 2}, cost{}},
-	{"MariaDB", meteredMariaDB, cost{1, 1, 5}, cost{}},
+	{"MariaDB", meteredMariaDB, cost{1, 1, 4}, cost{}},
 	{"Kubernetes", meteredKubernetes, cost{1, 5, 3}, cost{}},
 	// Five of the requests test that the server honours conditions. Three of those are writes.
 	{"S3", meteredS3, cost{3, 8, 5}, cost{}},
