@@ -142,42 +142,44 @@ func goTransaction(name, key string, code func(*testing.T) string) transactionSa
 
 func nodeTransactions() []transactionSample {
 	const update = `await tx.query("UPDATE account SET balance = balance + 10 WHERE id = $1", [id]);`
-	sample := func(name, page, send string, changes ...string) transactionSample {
-		lacksLimits := name == "Kysely" || name == "Drizzle"
-		copies := []string{"stray", "branching", "overlapping", "impatient", "hanging"}
-		return transactionSample{name: name, key: "account/1", hangUp: endsTheWait, lacksLimits: lacksLimits, copies: copies, command: func(t *testing.T) *exec.Cmd {
-			printed := change(t, blocks(t, page, "js", "function deposit")[0], changes...)
-			printed = change(t, printed, "waitMs: 20_000, maxHoldMs: 30_000", "waitMs: 600_000, maxHoldMs: 600_000, signal: hangUp.signal")
-			write := regexp.MustCompile(`(tx.save|UPDATE).*\n`).FindString(printed)
-			afterWrite := func(code string, statements ...any) string {
-				for i, statement := range statements {
-					statements[i] = fmt.Sprintf(send, statement)
-				}
-				return change(t, printed, write, write+fmt.Sprintf(code, statements...)+"\n")
-			}
-			cmd := newest(t, nodeModule(t, change(t, callerCode(t, "caller.mjs.txt"), "LIBRARY", name, "PRINTED", printed,
-				"CARELESS", afterWrite("%s.catch(() => {});", failingSQL),
-				"STRAY", afterWrite("begin(async () => { %s; %s; }).catch(() => {});", "SELECT 1", failingSQL),
-				"BRANCHING", afterWrite("await Promise.all([decline(), begin(async () => { await sleep(50); %s; })]);", "UPDATE account SET balance = 0"),
-				"HANGING", afterWrite("await hang();"),
-				"IMPATIENT", change(t, printed, "waitMs: 600_000", "waitMs: 100"),
-				"LIMITED", change(t, printed, "maxHoldMs: 600_000", fmt.Sprint("maxHoldMs: ", sampleLimit.Milliseconds())))))
-			cmd.Env = append(cmd.Env, "NODE_MODULES="+npmPackage(t, "clients-orms", ""))
-			return cmd
-		}}
-	}
 	// The other libraries get the node-postgres sample, with their own way to send its statement.
 	adapted := func(name, send string) transactionSample {
-		return sample(name, "guides/fencing.md", send, update, fmt.Sprintf(send, "UPDATE account SET balance = balance + 10")+";")
+		return nodeTransaction(name, "guides/fencing.md", "deposit", send, update, fmt.Sprintf(send, "UPDATE account SET balance = balance + 10")+";")
 	}
 	return []transactionSample{
-		sample("TypeORM", "guides/fencing-sql.md", "await tx.query(%q)"),
-		sample("node-postgres", "guides/fencing.md", "await tx.query(%q)"),
+		nodeTransaction("TypeORM", "guides/fencing-sql.md", "deposit", "await tx.query(%q)"),
+		nodeTransaction("node-postgres", "guides/fencing.md", "deposit", "await tx.query(%q)"),
 		adapted("Knex", "await tx.raw(%q)"),
 		adapted("Kysely", `await require("kysely").sql.raw(%q).execute(tx)`),
 		adapted("Drizzle", "await tx.execute(%q)"),
 		adapted("Sequelize", "await db.query(%q, { transaction: tx })"),
 	}
+}
+
+// nodeTransaction returns a function of the manual. send is the format of the code that sends a statement.
+func nodeTransaction(name, page, function, send string, changes ...string) transactionSample {
+	lacksLimits := name == "Kysely" || name == "Drizzle"
+	copies := []string{"stray", "branching", "overlapping", "impatient", "hanging"}
+	return transactionSample{name: name, key: "account/1", hangUp: endsTheWait, lacksLimits: lacksLimits, copies: copies, command: func(t *testing.T) *exec.Cmd {
+		printed := change(t, blocks(t, page, "js", "function "+function)[0], changes...)
+		printed = change(t, printed, "waitMs: 20_000, maxHoldMs: 30_000", "waitMs: 600_000, maxHoldMs: 600_000, signal: hangUp.signal")
+		write := regexp.MustCompile(`(tx.save|tx.account.update|UPDATE).*\n`).FindString(printed)
+		afterWrite := func(code string, statements ...any) string {
+			for i, statement := range statements {
+				statements[i] = fmt.Sprintf(send, statement)
+			}
+			return change(t, printed, write, write+fmt.Sprintf(code, statements...)+"\n")
+		}
+		cmd := newest(t, nodeModule(t, change(t, callerCode(t, "caller.mjs.txt"), "LIBRARY", name, "PRINTED", printed,
+			"CARELESS", afterWrite("%s.catch(() => {});", failingSQL),
+			"STRAY", afterWrite("begin(async () => { %s; %s; }).catch(() => {});", "SELECT 1", failingSQL),
+			"BRANCHING", afterWrite("await Promise.all([decline(), begin(async () => { await sleep(50); %s; })]);", "UPDATE account SET balance = 0"),
+			"HANGING", afterWrite("await hang();"),
+			"IMPATIENT", change(t, printed, "waitMs: 600_000", "waitMs: 100"),
+			"LIMITED", change(t, printed, "maxHoldMs: 600_000", fmt.Sprint("maxHoldMs: ", sampleLimit.Milliseconds())))))
+		cmd.Env = append(cmd.Env, "NODE_MODULES="+npmPackage(t, "clients-orms", ""))
+		return cmd
+	}}
 }
 
 func pythonTransactions(which string) []transactionSample {

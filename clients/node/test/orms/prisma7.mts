@@ -1,7 +1,10 @@
-// Fences a Prisma 7 transaction. test/clients runs this file, and checks its types.
+// Prisma 7 with lease.fence, and with a lock's transaction. test/clients runs this file, and checks its types.
 //
 //   prisma7.mts POSTGRES, with an empty database
+import assert from "node:assert/strict";
+
 import { PrismaPg } from "@prisma/adapter-pg";
+import { LockHeldError, MemoryClient, PawlError } from "pawlock";
 
 import { check } from "./check.mts";
 import { PrismaClient } from "./generated/client.mts";
@@ -14,4 +17,38 @@ await check("postgres", {
   pool: (sql) => db.$queryRawUnsafe(sql),
   execute: (sql) => db.$queryRawUnsafe(sql),
   transact: (work, end) => db.$transaction((tx) => work((sql) => tx.$queryRawUnsafe(sql)).then(end)),
-}).finally(() => db.$disconnect());
+});
+
+const client = new MemoryClient();
+const lock = client.mutex("account/1");
+await db.$executeRaw`CREATE TABLE account (id int PRIMARY KEY, balance int)`;
+await db.account.create({ data: { id: 1, balance: 0 } });
+
+// Each call reads what the one before it has written. This compiles only if tx has the client's models.
+const balances: number[] = await Promise.all(Array.from({ length: 12 }, () => lock.transaction(db, "postgres", async (tx) => {
+  // @ts-expect-error The schema has no such model.
+  void tx.absent;
+  const { balance } = await tx.account.findUniqueOrThrow({ where: { id: 1 } });
+  return (await tx.account.update({ where: { id: 1 }, data: { balance: balance + 1 } })).balance;
+})));
+assert.equal(Math.max(...balances), 12);
+
+const extended = db.$extends({ result: { account: { twice: { needs: { balance: true }, compute: ({ balance }) => 2 * balance } } } });
+const twice: number = await lock.transaction(extended, "postgres", async (tx) => (await tx.account.findFirstOrThrow()).twice);
+assert.equal(twice, 24);
+
+await assert.rejects(db.$transaction((tx) => lock.transaction(tx, "postgres", () => {})), { name: "TypeError", message: /an open transaction/ });
+await assert.rejects(extended.$transaction((tx) => lock.transaction(tx, "postgres", () => {})), { name: "TypeError", message: /an open transaction/ });
+await assert.rejects(lock.transaction(db, "mysql", () => {}), { name: "TypeError", message: /only on PostgreSQL/ });
+
+// The database defaults to SERIALIZABLE, and the work conflicts with a transaction that commits first.
+const once = client.once("job", 3_600_000);
+const entry = (id: number) => `INSERT INTO account SELECT ${id}, count(*) FROM account`;
+await assert.rejects(once.transaction(db, "postgres", async (tx) => {
+  await tx.$executeRawUnsafe(entry(2));
+  await db.$executeRawUnsafe(entry(3));
+}), (error) => !(error instanceof PawlError));
+await once.transaction(db, "postgres", (tx) => tx.$executeRawUnsafe(entry(2)));
+await assert.rejects(once.transaction(db, "postgres", () => {}), LockHeldError);
+
+await db.$disconnect();
