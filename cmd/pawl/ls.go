@@ -54,7 +54,7 @@ be read are reported on standard error. With --waiting or --sort waiters, it als
 				return p.surveyed(s, err)
 			}
 
-			p.notePause(s, "")
+			result.Paused = p.notePause(s, "")
 			if !asJSON {
 				return nil
 			}

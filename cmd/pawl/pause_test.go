@@ -18,5 +18,6 @@ func TestLsAndShowExplainAPauseOfRedis(t *testing.T) {
 	expectOnRedis(t, url, "ls", 0, howLong, why)
 	expectOnRedis(t, url, "show k", 0, howLong, why)
 	expectOnRedis(t, url, "show --json k", 0, `"paused":`)
+	expectOnRedis(t, url, "ls --json", 0, `"paused":`)
 	expectOnRedis(t, url+"?quarantine=off", "run -n k -- true", 0)
 }

@@ -37,7 +37,8 @@ type Result struct {
 	Backend string            `json:"backend"`
 	Prefix  string            `json:"prefix"`
 	Holders []view.HolderJSON `json:"holders"`
-	More    int               `json:"more"` // how many holders --limit left out
+	More    int               `json:"more"`             // how many holders --limit left out
+	Paused  string            `json:"paused,omitempty"` // why a server of the store grants no locks
 }
 
 // A listing is the state of pawl ls, which prints its output page by page while it reads the store.
