@@ -26,7 +26,7 @@ func TestTheNodePackageHasTheseScripts(t *testing.T) {
 	}{
 		{"take", takeScript}, {"leave", leaveScript}, {"acquire", acquireScript}, {"renew", renewScript},
 		{"release", releaseScript}, {"inspect", inspectScript}, {"current", currentScript}, {"rights", rightsScript},
-		{"greet", greetScript}, {"beat", beatScript}, {"left", leftScript}, {"stay", stayScript},
+		{"greet", greetScript}, {"beat", beatScript}, {"left", leftScript}, {"stay", stayScript}, {"revoke", revokeScript},
 	} {
 		head, body, _ := strings.Cut(s.source(), "\n")
 		bareHead, bareBody, _ := strings.Cut(s.bare, "\n")

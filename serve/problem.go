@@ -21,6 +21,9 @@ type problem struct {
 	Starting bool   `json:"starting,omitempty"`  // the store will recover without intervention
 	Paused   int64  `json:"paused_ms,omitempty"` // how long its default quarantine may still last
 
+	Field      string `json:"field,omitempty"`          // the invalid field of the request
+	RetryAfter int64  `json:"retry_after_ms,omitempty"` // how long a pause of any kind may still last
+
 	PauseReason driver.PauseReason `json:"pause_reason,omitempty"`
 	Pause       *shownDelay        `json:"pause,omitempty"`
 }
@@ -88,7 +91,7 @@ func (h *Handler) storeFailed(op, key string, err error, unknown string) answer 
 	var field *driver.FieldError
 	switch {
 	case errors.As(err, &field):
-		return failure(http.StatusBadRequest, field.Error())
+		return answer{http.StatusBadRequest, problem{Code: codeOf(http.StatusBadRequest), Error: field.Error(), Field: field.Field}}
 	case errors.Is(err, errNotYours):
 		return failure(http.StatusForbidden, what+": "+err.Error())
 	case errors.Is(err, driver.ErrUnsupported):
@@ -125,6 +128,7 @@ func (h *Handler) storeFailed(op, key string, err error, unknown string) answer 
 	case paused && errors.Is(err, driver.ErrRefused):
 		p := refused(http.StatusServiceUnavailable, store+" is "+pause.Error()).body.(problem)
 		p.Starting, p.Paused = retry.Ends(err), retry.PauseLeft(err).Milliseconds()
+		p.RetryAfter = pause.Left.Milliseconds()
 		p.PauseReason = cmp.Or(pause.Reason, driver.PauseExplicit)
 		return answer{http.StatusServiceUnavailable, p}
 	case retry.Ends(err) && errors.Is(err, driver.ErrRefused):

@@ -165,5 +165,5 @@ func (h *Handler) unlock(ctx context.Context, u user, key string, info lockInfo)
 	case u.role != Operator && !handle.Marked(holder.ID, terraformOwner(u, key)):
 		return failure(http.StatusForbidden, fmt.Sprintf("unlock %q: the lock belongs to another user; %s", key, u.lacks(Operator)))
 	}
-	return h.forceRelease(ctx, u, forceIn{key, nameOf(holder.Claim), "force-unlock"})
+	return h.forceRelease(ctx, u, forceIn{Key: key, Holder: nameOf(holder.Claim), Why: "force-unlock"})
 }

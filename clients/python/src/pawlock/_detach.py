@@ -45,7 +45,7 @@ class Detach(Release):
 
             self._stop()
             if self._loss_message:  # The lease has expired since the check.
-                raise LockLostError(self._loss_message)
+                raise LockLostError(self._loss_message, key=self.key)
 
         self._keeper.end_block(self)
         self._report_release(None)

@@ -65,7 +65,7 @@ class Release(Renewal):
             self._deliver_events()  # Client.close may have queued a "lost" event.
 
         if why := self._loss():
-            raise LockLostError(why)
+            raise LockLostError(why, key=self.key)
 
     def _start_job(self) -> None:
         if not self._job_is_due:
@@ -73,7 +73,7 @@ class Release(Renewal):
 
         with self._mutex:
             if self._keeper.closed:  # close frees the period, so the job must not run.
-                raise PawlError(f"acquire {self.key!r}: the client is closed")
+                raise PawlError(f"acquire {self.key!r}: the client is closed", key=self.key)
             self._job_is_due = False
 
     def _stop(self, to_release: bool = False) -> bool:

@@ -17,6 +17,8 @@ class Holder:
 
     # blocker_of sets this. It is no field, so that asdict and astuple leave it out.
     _working_for: ClassVar[float | None] = None
+    # read_holder sets this in the same way: the name by which the server can force its release.
+    _name: ClassVar[str | None] = None
 
 
 @dataclass(frozen=True)
@@ -53,7 +55,9 @@ def read_holder(fields: dict[str, Any]) -> Holder:
     """Return the holder that one entry of a response's "holders" describes."""
     left_ms = fields["left_ms"]
     left = left_ms / 1000 if left_ms >= 0 else None
-    return Holder(fields["label"], fields["token"] or None, left)
+    holder = Holder(fields["label"], fields["token"] or None, left)
+    object.__setattr__(holder, "_name", fields["holder"])
+    return holder
 
 
 def notice_of(answer: dict[str, Any]) -> Notice | None:
