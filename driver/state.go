@@ -42,6 +42,7 @@ type Query struct {
 	Blocker bool       // fill in [State].Blocker
 	Servers bool       // wait for a quorum's slow servers too, and fill in [State].Servers
 	Pauses  PauseScope // fill in [State].Pauses and Delay. The rest of the State may then be empty
+	Queued  bool       // fill in [State].Queued, whatever the key. The rest of the State may then be empty
 }
 
 // State describes a key's holders and waiters, as returned by Inspect.
@@ -56,6 +57,7 @@ type State struct {
 	Servers ServerCount // zero unless the store is a quorum
 	Pauses  []Pause     // one for each server that grants no locks
 	Delay   *Pause      // with Pauses: the pause that new locks wait for. It is nil while a quorum's majority grants
+	Queued  []string    // on a store that can pause: up to Limit keys that have a queue. List omits those without a holder
 }
 
 // Listed returns the holders in s as [Backend.List] yields them.

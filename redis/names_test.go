@@ -28,6 +28,12 @@ func TestNames(t *testing.T) {
 			if names[0] != test.lock || names[1] != test.line {
 				t.Errorf("Names(%q, %q): got %q and %q, want %q and %q", test.prefix, test.key, names[0], names[1], test.lock, test.line)
 			}
+			if key, ok := redis.KeyOfLine(test.prefix, test.line); key != test.key || !ok {
+				t.Errorf("KeyOfLine(%q): got %q and %t, want %q", test.line, key, ok, test.key)
+			}
+			if key, ok := redis.KeyOfLine("other:", test.line); ok {
+				t.Errorf("KeyOfLine(%q) with another prefix: got %q, want none", test.line, key)
+			}
 		})
 	}
 }

@@ -46,9 +46,9 @@ type Node interface {
 	// server named by home, a result of Home, and fails if the channel has moved to another server.
 	Subscribe(ctx context.Context, home, channel string) (Subscription, error)
 
-	// Scan uses the SCAN command to yield the names of all string keys that match pattern. It
-	// may yield duplicates.
-	Scan(ctx context.Context, pattern string) iter.Seq2[string, error]
+	// Scan uses the SCAN command to yield the names of all keys that match pattern and have the
+	// Redis type kind, such as "string". It may yield duplicates.
+	Scan(ctx context.Context, pattern, kind string) iter.Seq2[string, error]
 }
 
 // ScanCount is the COUNT for each SCAN of a [Node]: how many keys the server examines, including those

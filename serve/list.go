@@ -55,8 +55,9 @@ type listing struct {
 	More  bool    `json:"more"`
 	Age   int64   `json:"age_ms"`
 
-	Paused    string `json:"paused,omitempty"` // this and the next field are those of a shownPause
-	PauseLeft int64  `json:"paused_ms,omitempty"`
+	Paused    string  `json:"paused,omitempty"` // this and the next field are those of a shownPause
+	PauseLeft int64   `json:"paused_ms,omitempty"`
+	Queues    []claim `json:"queues,omitempty"`
 }
 
 // json encodes v as a [listing], in chunks to be written in order. The claims are already encoded,
@@ -64,10 +65,12 @@ type listing struct {
 func (v view) json() [][]byte {
 	more := slices.ContainsFunc(v, func(s *snapshot) bool { return s.more })
 	var paused shownPause
+	var queues []claim
 	for _, s := range v {
 		paused = cmp.Or(paused, s.paused)
+		queues = append(queues, s.queues...)
 	}
-	empty, _ := json.Marshal(listing{Locks: []claim{}, More: more, Age: v.age(), Paused: paused.Text, PauseLeft: paused.Left}) // can't fail
+	empty, _ := json.Marshal(listing{Locks: []claim{}, More: more, Age: v.age(), Paused: paused.Text, PauseLeft: paused.Left, Queues: queues}) // can't fail
 	end := bytes.IndexByte(empty, ']')
 	text := [][]byte{empty[:end]}
 	for _, s := range v {

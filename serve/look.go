@@ -23,7 +23,7 @@ func (h *Handler) inspect(w http.ResponseWriter, r *http.Request, u user) {
 	paused := make(chan shownPause, 1)
 	if err = cmp.Or(err, u.reach(key)); err == nil {
 		go func() { paused <- h.pauseOf(ctx, key) }()
-		s, err = h.client.Inspect(ctx, key)
+		s, err = h.allHolders(ctx, key)
 	}
 	if err != nil {
 		send(w, h.storeFailed("inspect", key, err, unchanged))
@@ -36,22 +36,40 @@ func (h *Handler) inspect(w http.ResponseWriter, r *http.Request, u user) {
 		Waiting int            `json:"waiting"`
 		Last    uint64         `json:"last_token"`
 		Notices []*shownNotice `json:"notices"`
+		More    bool           `json:"more,omitempty"`
 
 		shownPause
-	}{key, []claim{}, []claim{}, s.Waiting, s.Last, []*shownNotice{}, <-paused}
+	}{key, []claim{}, []claim{}, s.Waiting, s.Last, []*shownNotice{}, false, <-paused}
 	for _, holder := range s.Holders {
 		if holder.Held {
 			out.Holders = append(out.Holders, claimOf(holder))
-		} else {
+		} else if len(out.Waiters) < maxWaitersShown {
 			out.Waiters = append(out.Waiters, claimOf(holder))
 		}
 	}
+	out.More = len(out.Holders) == maxClaims
 	for _, n := range s.Notices {
 		shown := noticeOf(&n)
 		shown.Holder = nameOf(driver.Claim{Key: key, ID: n.Holder})
 		out.Notices = append(out.Notices, shown)
 	}
 	send(w, answer{http.StatusOK, out})
+}
+
+// maxWaitersShown is the most waiters that /v1/lock lists.
+const maxWaitersShown = 100
+
+// allHolders returns the state of key with up to maxClaims holders. The first read is short, because
+// some stores need a request for each waiter that they list.
+func (h *Handler) allHolders(ctx context.Context, key string) (driver.State, error) {
+	s, err := h.client.Inspect(ctx, key)
+	mayHaveMore := len(s.Holders) >= maxWaitersShown && s.Holders[len(s.Holders)-1].Held
+	if err != nil || !mayHaveMore {
+		return s, err
+	}
+	return request(ctx, h, lookTimeout, func(ctx context.Context) (driver.State, error) {
+		return h.backend.Inspect(ctx, key, driver.Query{Limit: maxClaims, AllowStale: true})
+	})
 }
 
 func (h *Handler) store(w http.ResponseWriter, _ *http.Request, u user) {

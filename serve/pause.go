@@ -2,9 +2,13 @@ package serve
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/internal/fanout"
 	"github.com/pawlock/pawl/internal/pause"
 )
 
@@ -54,4 +58,30 @@ func (h *Handler) findPause(ctx context.Context) shownPause {
 		h.pause.mu.Unlock()
 	}
 	return paused
+}
+
+// stalledReads is how many queues a scan reads concurrently.
+const stalledReads = 16
+
+// stalledQueues returns the first waiter of each key with the prefix that has waiters but none of the
+// holders. Such a queue lasts only during a pause. A queue that can't be read is left out.
+func (h *Handler) stalledQueues(ctx context.Context, prefix string, holders []claim) []claim {
+	found, _ := request(ctx, h, scanTimeout, func(ctx context.Context) (driver.State, error) {
+		return h.backend.Inspect(ctx, "any", driver.Query{Queued: true, Limit: maxClaims, AllowStale: true})
+	})
+	keys := slices.DeleteFunc(found.Queued, func(key string) bool {
+		_, held := slices.BinarySearchFunc(holders, key, compareKey)
+		return held || !strings.HasPrefix(key, prefix)
+	})
+
+	firsts := make([]claim, len(keys))
+	fanout.Each(stalledReads, keys, func(i int, key string) {
+		s, err := h.client.Inspect(ctx, key)
+		if err == nil && len(s.Holders) > 0 && !s.Holders[0].Held {
+			firsts[i] = claimOf(s.Holders[0])
+			firsts[i].Waiting = s.Waiting
+			firsts[i].Next = firsts[i].Label
+		}
+	})
+	return slices.DeleteFunc(firsts, func(c claim) bool { return c.Key == "" })
 }

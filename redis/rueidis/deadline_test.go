@@ -25,7 +25,7 @@ func TestACallDoesNotWaitForADialBeyondItsDeadline(t *testing.T) {
 			return err
 		},
 		"Scan": func(ctx context.Context, n redis.Node) (err error) {
-			for _, err = range n.Scan(ctx, "*") {
+			for _, err = range n.Scan(ctx, "*", "string") {
 			}
 			return err
 		},

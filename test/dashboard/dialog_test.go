@@ -82,7 +82,7 @@ func TestARequestReachesOnlyTheReadersThatItsDialogNames(t *testing.T) {
 	s.share(t, "catalog", "web-1:1", driver.Unlimited)
 	s.share(t, "catalog", "web-2:2", driver.Unlimited)
 	p := s.open(t, "?key=catalog", 10)
-	p.fill("Ask for release", "a rebuild")
+	p.fill("Ask all for release", "a rebuild")
 	s.share(t, "catalog", "web-3:3", driver.Unlimited)
 	p.see("3 readers")
 	p.pictures("readers")

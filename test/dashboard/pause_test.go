@@ -108,6 +108,8 @@ func TestThePageOfAKeyShowsThePauseAfterAnEmptyRestart(t *testing.T) {
 			p.follow("← All locks")
 			p.see("Search keys")
 			p.see(newLocksWait)
+			p.see("The store has no holder for any lock. If it has lost one, that holder may still be working.")
+			p.lacks("Nobody holds")
 		})
 	}
 }
@@ -167,6 +169,10 @@ func TestWaitersKeepTheirOrderAfterAForcedReleaseDuringAPause(t *testing.T) {
 	p.pictures("paused-force")
 	p.keys(kb.Enter)
 	p.see("4 clients are waiting. The key is granted only when the store's pause ends")
+	p.follow("← All locks")
+	p.see("Keys that have waiters, but no holder in the store")
+	p.until(`/4 waiting\s+deploy\s+first: waiter-1:1/.test(document.body.innerText)`)
+	p.pictures("paused-queues")
 
 	time.Sleep(3 * time.Second) // a woken waiter that does not keep its place loses it in this time
 	if len(served) > 0 {

@@ -26,24 +26,29 @@ export const left = (claim, page, now) => claim.left_ms < 0 ? null : claim.left_
 export const late = (claim, ms) => !claim.kind && !claim.done && ms != null && ms < claim.ttl_ms / 3;
 
 // modeOf says how the holders of one key share it: "exclusive", "2 of 3" or "2 readers".
-export function modeOf(holders) {
-	const slots = Math.max(...new Set(holders.map(c => c.slots || 0)));
-	if (slots) return `${holders.reduce((sum, c) => sum + (c.weight || 1), 0).toLocaleString("en")} of ${slots.toLocaleString("en")}`;
-	return holders.some(c => c.shared) ? count(holders.length, "reader") : "exclusive";
+export function modeOf(holders, partial) {
+	const slots = Math.max(...new Set(holders.map(c => c.slots || 0))), least = partial ? "at least " : "";
+	if (slots) return `${least}${taken(holders).toLocaleString("en")} of ${slots.toLocaleString("en")}`;
+	return holders.some(c => c.shared) ? least + count(holders.length, "reader") : "exclusive";
 }
 
-// nameOf returns the first word of a label, which names the process: user@host:pid.
-export const nameOf = claim => visible(claim.label || claim.holder).split(" ")[0];
+export const taken = holders => holders.reduce((sum, c) => sum + (c.weight || 1), 0);
+
+// nameOf returns a label without the fields that the CLI adds to it.
+export function nameOf(claim) {
+	const label = visible(claim.label || claim.holder);
+	return fieldsOf(label).length ? label.split(" ")[0] : label;
+}
 export const nameIn = ({ holder }) => nameOf({ label: holder.slice(0, holder.lastIndexOf("/")), holder });
-export const hostOf = claim => (/^(?:[^@]*@)?([^@]+):\d+$/.exec(nameOf(claim)) || [])[1];
+export const hostOf = claim => (/^(?:[^@]*@)?([^@]+):\d+$/.exec(nameOf(claim).split(" ")[0]) || [])[1];
 
 // fieldsOf returns what follows the first word of a label, as pairs of a name and a value. The CLI
-// writes name=value, and quotes a value as Go does. Any other text is one value without a name.
+// writes name=value, and quotes a value as Go does. Any other label has no fields.
 function fieldsOf(label) {
 	const rest = label.replace(/^[^ ]*/, "");
 	const found = [...rest.matchAll(/ ([\w.-]+)=(?:"((?:[^"\\]|\\.)*)"|([^ "]+))/gy)];
 	const wellFormed = /^[^ ]+:\d+ /.test(label) && found.map(match => match[0]).join("") == rest;
-	if (!wellFormed) return rest ? [["", rest.slice(1)]] : [];
+	if (!wellFormed) return [];
 	return found.map(([, name, quoted, bare]) => [name, bare ?? visible(unescaped(quoted))]);
 }
 
@@ -54,12 +59,12 @@ const unescaped = text => text.replace(/\\(x[0-7][\da-f]|u[\da-f]{4}|U00(?:0[\da
 // Fields shows the rest of a label, with the reason first, because the list has room for two lines.
 export function Fields({ label }) {
 	const fields = fieldsOf(label).sort(([a], [b]) => (b == "reason") - (a == "reason"));
-	return fields.length > 0 && html`<span class="more">${fields.map(([name, value]) => html`<span class="field">${name && `${name}: `}<bdi>${value}</bdi></span>`)}</span>`;
+	return fields.length > 0 && html`<span class="more">${fields.map(([name, value]) => html`<span class="field">${name}: <bdi>${value}</bdi></span>`)}</span>`;
 }
 
 // Who names a client. Its host is a link to all that the host holds.
 export function Who({ claim }) {
-	const name = nameOf(claim), host = hostOf(claim), at = host ? name.lastIndexOf(host + ":") : 0;
+	const name = nameOf(claim), host = hostOf(claim), at = host ? name.split(" ")[0].lastIndexOf(host + ":") : 0;
 	return html`<bdi class="who" title=${name}>${host
 		? html`${name.slice(0, at)}<a href=${link({ host, sort: read().sort })} title="Locks held by ${host}">${host}</a>${name.slice(at + host.length)}`
 		: name}</bdi>${claim.foreign ? html`<span class="more">not a pawl lock</span>` : html`<${Fields} label=${claim.label}/>`}`;
@@ -68,7 +73,7 @@ export function Who({ claim }) {
 // Age says for how long a claim has been there. Of a job that has ended, that is when it began.
 export function Age({ claim, ms }) {
 	if (ms == null) return null;
-	return claim.done ? html`<span class="narrow">began </span>${span(ms)}<span class="narrow"> ago</span>` : html`<span class="narrow">for </span>${span(ms)}`;
+	return claim.done ? `began ${span(ms)} ago` : html`<span class="narrow">for </span>${span(ms)}`;
 }
 
 // Left draws what is left of a lease.

@@ -1,16 +1,23 @@
 // The page of one key: who holds it, who waits, and why it is stuck.
 import { html, useEffect, useRef, useState } from "./preact.js";
-import { Age, age, count, Fields, late, Left, left, modeOf, nameIn, nameOf, span, Who } from "./claim.js";
+import { Age, age, count, Fields, late, Left, left, modeOf, nameIn, nameOf, span, taken, Who } from "./claim.js";
 import { ask, explain, link, visible } from "./live.js";
-import { Pause, whenGranted } from "./pause.js";
+import { mayStillWork, Pause, whenGranted } from "./pause.js";
+
+const rows = 100; // holders are drawn at once, and named in one request
 
 export function Key({ where, live, role, result, say }) {
 	const { page, now, stale, problem } = live;
-	const [dialog, open] = useState(null); // whether it forces, and the holders that it was opened for
+	const [dialog, open] = useState(null); // whether it forces, the holders that it was opened for, and its button
 	const sending = result?.kind == "busy" && !dialog;
 	const operator = role == "operator";
 	const acts = operator && !stale && !sending;
 	const asked = page ? page.holders.filter(hears) : [];
+	const act = (force, holders) => event => open({ force, holders, opener: event.currentTarget });
+	const close = () => {
+		open(null);
+		if (!dialog.opener.isConnected) document.getElementById("title").focus(); // the button has gone with its holder
+	};
 	return html`
 		<p><a href=${link({ ...where, key: "" })}>← All locks</a></p>
 		<h2 id="title" tabindex="-1" class="key"><bdi>${visible(where.key)}</bdi></h2>
@@ -18,14 +25,14 @@ export function Key({ where, live, role, result, say }) {
 		${!stale && html`<${Pause} page=${page}/>`}
 		${!page ? !problem && html`<section class="card"><p class="empty">Loading…</p></section>` : html`
 			<div class="why">${(stale ? lastKnown(page) : why(page, now)).map(text => html`<p>${text}</p>`)}
-				${acts && asked.length > 0 && html`<button type="button" onClick=${() => open({ force: false, holders: asked })}>Ask for release</button>`}
+				${acts && asked.length > 0 && html`<button type="button" onClick=${act(false, asked)}>${page.holders.length > 1 ? "Ask all for release" : "Ask for release"}</button>`}
 				${role && !operator && page.holders.length > 0 && html`<p>Only an operator can ask for a release or force one, and you have the role ${role}.</p>`}
 			</div>
 			${page.holders.length + page.waiters.length > 0 && html`<section class="card">
-				<${Queue} page=${page} now=${now} stale=${stale} force=${acts && (holder => open({ force: true, holders: [holder] }))}/>
+				<${Queue} page=${page} now=${now} stale=${stale} act=${acts && act}/>
 			</section>`}
 			${page.notices.length > 0 && html`<section class="card"><${Notices} notices=${page.notices} holders=${page.holders}/></section>`}`}
-		${dialog && html`<${Dialog} name=${where.key} ...${dialog} live=${live} say=${say} close=${() => open(null)}/>`}`;
+		${dialog && html`<${Dialog} name=${where.key} ...${dialog} live=${live} say=${say} close=${close}/>`}`;
 }
 
 // deaf reports whether the holder never renews, and so hears no notice.
@@ -52,7 +59,7 @@ function why(page, now) {
 	const { holders, waiters: [first], waiting } = page;
 	const queue = waiting > 1 ? `${waiting} clients are waiting` : "1 client is waiting";
 	if (!holders.length && page.paused_ms) {
-		return ["The store has no holder for this key. If it has lost one, that holder may still be working.",
+		return [`The store has no holder for this key. ${mayStillWork}`,
 			`${waiting ? `${queue}. ` : ""}The key is granted ${whenGranted(page, now)}. Clients that arrived during the pause are not shown.`];
 	}
 	if (!holders.length) {
@@ -62,8 +69,8 @@ function why(page, now) {
 	// Of several holders, one that is in trouble tells more.
 	const holder = holders.find(c => c.foreign || late(c, left(c, page, now))) || holders.find(c => !c.done) || holders[0];
 	const name = nameOf(holder), held = age(holder, page, now), rest = left(holder, page, now), many = holders.length > 1;
-	const said = [many ? `${holders.length} ${holder.slots ? "clients" : "readers"} share this key.` : holder.done ? `The job run by ${name} has ended.` : `${name} ${held == null ? "holds this key" : `has held this key for ${span(held)}`}.`];
-	if (holders[0].slots) said[0] += ` It is a semaphore, and ${modeOf(holders)} slots are taken.`;
+	const said = [many ? `${page.more ? "At least " : ""}${holders.length} ${holder.slots ? "clients" : "readers"} share this key.` : holder.done ? `The job run by ${name} has ended.` : `${name} ${held == null ? "holds this key" : `has held this key for ${span(held)}`}.`];
+	if (holders[0].slots) said[0] += ` It is a semaphore, and ${modeOf(holders, page.more)} slots are taken.`;
 	if (holder.foreign) {
 		said.push("A program other than pawl created this lock, and can't be asked to release it." + (rest == null ? " The lock never expires. If that program has died, force-release the lock." : ""));
 	} else if (holder.done) {
@@ -84,8 +91,9 @@ function why(page, now) {
 
 // Queue lists the holders, and then the waiters in order of arrival. The picture has the
 // past on the left of now, and the lease on the right.
-function Queue({ page, now, stale, force }) {
+function Queue({ page, now, stale, act }) {
 	const { holders, waiters, waiting } = page;
+	const [most, setMost] = useState(rows);
 	const past = Math.max(10000, ...(waiters.length ? waiters : holders).map(c => 1.15 * age(c, page, now)));
 	const lease = Math.max(...holders.map(c => Math.max(c.ttl_ms, c.left_ms)));
 	const row = (claim, place) => {
@@ -97,7 +105,9 @@ function Queue({ page, now, stale, force }) {
 			<td role="cell" class="age"><${Age} claim=${claim} ms=${since}/></td>
 			<td role="cell" class="left">${!place && html`<span class="narrow">${claim.done ? "job " : "lease left: "}</span><${Left} claim=${claim} ms=${rest}/>`}</td>
 			<td role="cell" class="token">${claim.token > 0 && claim.token}</td>
-			${force && html`<td role="cell" class="do">${!place && html`<button type="button" class="danger" onClick=${() => force(claim)}>Force release</button>`}</td>`}
+			${act && html`<td role="cell" class="do">${!place && html`
+				${holders.length > 1 && hears(claim) && html`<button type="button" onClick=${act(false, [claim])}>Ask for release</button>`}
+				<button type="button" class="danger" onClick=${act(true, [claim])}>Force release</button>`}</td>`}
 		</tr>`;
 	};
 	return html`<table role="table" class="queue">
@@ -108,10 +118,13 @@ function Queue({ page, now, stale, force }) {
 			<th role="columnheader">For</th>
 			<th role="columnheader">Lease left</th>
 			<th role="columnheader">Token</th>
-			${force && html`<th role="columnheader"><span class="unseen">Action</span></th>`}
+			${act && html`<th role="columnheader"><span class="unseen">Action</span></th>`}
 		</tr></thead>
-		<tbody role="rowgroup">${holders.map(c => row(c))}${waiters.map((c, i) => row(c, i + 1))}</tbody>
+		<tbody role="rowgroup">${holders.slice(0, most).map(c => row(c))}${waiters.map((c, i) => row(c, i + 1))}</tbody>
 	</table>
+	${holders.length > most && html`<p class="foot">
+		Showing the first ${most} of ${count(holders.length, "holder")} <button type="button" onClick=${() => setMost(most + rows)}>Show more holders</button>
+	</p>`}
 	${waiting > waiters.length && html`<p class="foot">and ${waiting - waiters.length} more waiting</p>`}`;
 }
 
@@ -140,7 +153,8 @@ function Notices({ notices, holders }) {
 
 // Dialog asks holders for release, or forces one. The request names the holders that the dialog
 // was opened for, so the store refuses it for any other, whatever happens to the key meanwhile.
-function Dialog({ name: key, force, holders, live, say, close }) {
+function Dialog({ name: key, force, holders: wanted, live, say, close }) {
+	const holders = wanted.slice(0, rows);
 	const box = useRef();
 	const [why, setWhy] = useState("");
 	const [busy, setBusy] = useState(false);
@@ -148,7 +162,7 @@ function Dialog({ name: key, force, holders, live, say, close }) {
 	useEffect(() => box.current.showModal(), []);
 
 	const [holder] = holders, action = force ? "Force release" : "Ask for release";
-	const obstacle = obstacleTo(holders, live), when = whenGranted(live.page, live.now);
+	const obstacle = obstacleTo(holders, live);
 	const type = ({ target }) => {
 		target.setCustomValidity(target.value.trim() ? "" : "Give a reason that is more than spaces.");
 		setWhy(target.value);
@@ -158,15 +172,16 @@ function Dialog({ name: key, force, holders, live, say, close }) {
 	const send = async event => {
 		event.preventDefault();
 		if (busy || obstacle) return;
-		const subject = html`<bdi class="key">${visible(key)}</bdi>`, names = html`<bdi>${namesOf(holders)}</bdi>`;
+		const subject = html`<bdi class="key">${visible(key)}</bdi>`, names = html`<bdi>${namesOf(wanted)}</bdi>`;
 		const request = html`${force ? "The forced release" : "The release request"} for ${subject}`;
 		setBusy(true);
 		fail("");
 		say("busy", html`${request} was sent, and can't be cancelled. Waiting for the result…`);
 		try {
-			await (force ? ask("v1/force-release", { key, holder: holder.holder, why }) : ask("v1/ask", { key, holders: holders.map(c => c.holder), why }));
+			const { asked } = await (force ? ask("v1/force-release", { key, holder: holder.holder, why }) : ask("v1/ask", { key, holders: holders.map(c => c.holder), why }));
+			const notified = wanted.length == 1 ? names : asked == wanted.length ? html`Each of the ${names}` : html`Of the ${names}, only ${asked} could be asked. Each of those`;
 			say("good", force ? html`Released by force. ${names} no longer has ${subject}.`
-				: html`Release requested. ${holders.length == 1 ? names : html`Each of the ${names}`} is notified at its next renewal of ${subject}.`);
+				: html`Release requested. ${notified} is notified at its next renewal of ${subject}.`);
 			if (!box.current?.open) return;
 			box.current.close();
 			if (force) document.getElementById("title").focus(); // the button will go with the holder
@@ -186,12 +201,12 @@ function Dialog({ name: key, force, holders, live, say, close }) {
 				${holders.map(c => html`<dt>Holder</dt><dd><bdi>${nameOf(c)}</bdi><${Fields} label=${c.label}/></dd>`)}
 				${holders.length == 1 && html`<dt>ID</dt><dd class="key">${holder.holder.slice(holder.holder.lastIndexOf("/") + 1)}</dd>`}
 			</dl>
-			<p>${holder.done ? `This job has ended. If you release its key, it can run a second time ${when}.`
-				: deaf(holder) ? `The next client gets the key ${when}. This holder is never notified, so make sure that it has stopped.`
-				: holder.foreign ? `The next client gets the key ${when}, and this holder is never notified. If its program stores the same value for each holder, pawl can't tell this one from the next.`
-				: force ? `The next client in the queue gets the key ${when}. This holder may keep working, and then only a fencing token stops its writes.`
+			<p>${holder.done ? `This job has ended. If you release its key, it can run a second time ${whenGranted(live.page, live.now)}.`
+				: deaf(holder) ? `${afterForce(holder, live)} This holder is never notified, so make sure that it has stopped.`
+				: holder.foreign ? `${afterForce(holder, live)} This holder is never notified. If its program stores the same value for each holder, pawl can't tell this one from the next.`
+				: force ? `${afterForce(holder, live)} This holder may keep working, and then only a fencing token stops its writes.`
 				: `${holders.length > 1 ? "Each" : "The"} holder is notified at its next renewal, and decides when to release.`}
-				${holders.length > 16 && " A store keeps only 16 requests for a key, so only the first 16 are asked. To reach every holder, run pawl request-release --wait."}</p>
+				${holders.length > 16 && " Most stores keep only 16 requests for a key, and then only the first 16 are asked. To reach every holder, run pawl request-release --wait."}</p>
 			<label for="reason">Reason (shown to the holder)</label>
 			<input id="reason" required autocomplete="off" readonly=${busy} value=${why} onInput=${type}/>
 			<p role="alert" class=${busy ? "soft" : "bad"}>${busy ? "The request was sent, and can't be cancelled. Waiting for the result…" : obstacle || failed}</p>
@@ -201,6 +216,20 @@ function Dialog({ name: key, force, holders, live, say, close }) {
 			</div>
 		</form>
 	</dialog>`;
+}
+
+// afterForce says who gets the key once holder has lost it.
+function afterForce(holder, { page, now }) {
+	const others = page?.holders.filter(c => c.holder != holder.holder) ?? [], first = page?.waiters[0];
+	const granted = `The next client in the queue gets the key ${whenGranted(page, now)}.`;
+	if (!others.length) return granted;
+
+	const named = others.slice(0, 3).map(nameOf).concat(others.length > 3 ? count(others.length - 3, "other") : []);
+	const stillHold = `${new Intl.ListFormat("en").format(named)} still ${others.length > 1 ? "hold" : "holds"}`;
+	if (!first) return `${stillHold} the key.`;
+
+	const hasRoom = first.shared && (!first.slots || taken([...others, first]) <= first.slots);
+	return hasRoom ? granted : `${nameOf(first)} is next in the queue, but keeps waiting, because ${stillHold} the key.`;
 }
 
 // obstacleTo says why no release of these holders is on offer, or returns "".

@@ -9,6 +9,9 @@ export function Pause({ page }) {
 		: html`<p class="minority" role="status">A majority of the servers still grants locks, although ${page.paused}.</p>`;
 }
 
+// mayStillWork follows each statement that a paused store has no holder.
+export const mayStillWork = "If it has lost one, that holder may still be working.";
+
 // whenGranted says when a key that is free now can have its next holder.
 export function whenGranted(page, now) {
 	if (!page?.paused_ms) return "immediately";
