@@ -57,7 +57,7 @@ class ResumeLock:
             who = f" by {held.holder.label}" if held.holder and held.holder.label else ""
             error = LockHeldError(
                 f"resume {self._lock_key!r}: the handle is already resumed{who}. "
-                "If that process has died, acquire the lock again"
+                "If that process has died, wait until the lock expires, and acquire it again"
             )
             error.holder = held.holder
             raise error from None
