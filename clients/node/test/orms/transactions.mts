@@ -307,14 +307,20 @@ test("a healthy statement that the work does not await is still sent", async () 
   assert.equal(await committed(), 1);
 });
 
-test("a connection that PostgreSQL closes between two statements gives its reason", async () => {
-  await assert.rejects(lock.transaction(admins.postgres, "postgres", async (tx) => {
-    const ended = new Promise((resolve) => (tx as unknown as NodeJS.EventEmitter).once("end", resolve));
-    await tx.query("SET LOCAL idle_in_transaction_session_timeout = 100");
-    await ended;
-    await tx.query(INSERT);
-  }), /idle-in-transaction timeout/);
-});
+// Kysely and Drizzle crash instead, unless the application listens to the connection.
+for (const library of ["a pool", "Knex", "TypeORM", "Sequelize"]) {
+  test(`${library} says why PostgreSQL has closed the connection between two statements`, async (t) => {
+    const [transact, close] = await libraries[library]("postgres");
+    t.after(close);
+    const { mock } = t.mock.method(require("pg").Client.prototype, "query");
+    await assert.rejects(transact(lock, async (send) => {
+      const ended = new Promise((resolve) => (mock.calls.at(-1)!.this as NodeJS.EventEmitter).once("end", resolve));
+      await send("SET LOCAL idle_in_transaction_session_timeout = 100");
+      await ended;
+      await send(INSERT);
+    }), /idle-in-transaction timeout/);
+  });
+}
 
 test("the limit on the wait for the fence's row does not apply to the work", async (t) => {
   const db = pgPool("-c lock_timeout=1h");
