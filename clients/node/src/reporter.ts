@@ -35,9 +35,14 @@ export class Reporter {
       lease.observe(this, waited());
       return lease;
     } catch (error) {
-      this.report("notAcquired", key, waited(), resultOf(error, waitMs, signals), error);
+      this.reportFailure(key, waited(), error, waitMs, signals);
       throw error;
     }
+  }
+
+  /** Reports that an acquire with the limit waitMs has ended in error. */
+  reportFailure(key: string, waitedMs: number, error: unknown, waitMs: number, signals: AbortSignal[]): void {
+    this.report("notAcquired", key, waitedMs, resultOf(error, waitMs, signals), error);
   }
 
   report<E extends keyof Observer>(event: E, ...args: Parameters<Required<Observer>[E]>): void {

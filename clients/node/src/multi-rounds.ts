@@ -1,0 +1,217 @@
+// A multi that waits with empty hands. It does what multi-wait.ts decides.
+import { onAbort } from "./abort.js";
+import { Cancellation } from "./cancellation.js";
+import { stopwatch } from "./clock.js";
+import { LockHeldError } from "./errors.js";
+import type { RenewedLease } from "./lease.js";
+import { BRIEF, type Lobby, nextStep, patience, type Round, Visit } from "./multi-wait.js";
+import { acquireAll, type Leases } from "./multi.js";
+import { sharers } from "./protocol.js";
+import type { Reporter } from "./reporter.js";
+import type { Server } from "./server.js";
+import { clearTimeout, setTimeout, sleep } from "./timers.js";
+
+/**
+ * How a multi requests one of its locks:
+ *
+ * - reported: it waits, and the observer sees that.
+ * - hidden: it waits, and the observer sees neither the wait nor the lease.
+ * - probe: like hidden, but a single request that does not wait, and is not retried.
+ */
+export type Manner = "reported" | "hidden" | "probe";
+
+/** One lock of a multi. */
+export interface Part {
+  key: string;
+  exclusive: boolean;
+  /** elapsedMs is how much of the total wait is used up. */
+  take(elapsedMs: number, manner: Manner): Promise<RenewedLease>;
+}
+
+/** What a call shares with its client, and its own limits. */
+export interface Call {
+  server: Server;
+  lobby: Lobby;
+  reporter: Reporter | undefined;
+  signals: AbortSignal[];
+  /** The limit of the whole wait. */
+  waitMs: number;
+  /** The shortest limit of any lock. */
+  shortestWaitMs: number;
+}
+
+/** One call of a waiting multi. */
+export class Rounds {
+  readonly #elapsed = stopwatch();
+  readonly #patienceMs: number;
+  /** Has an element for each part. These leases are hidden from the observer. */
+  readonly #held: (RenewedLease | undefined)[];
+  /** The keys whose wait the observer has seen begin, but not end. */
+  readonly #reportedWaits = new Set<string>();
+
+  constructor(private readonly parts: Part[], private readonly call: Call) {
+    this.#patienceMs = patience(call.shortestWaitMs);
+    this.#held = parts.map(() => undefined);
+  }
+
+  /** Passes the lobby, waits with empty hands, and then takes any remaining locks in order. */
+  async acquire(): Promise<Leases> {
+    const { lobby, reporter, signals, waitMs } = this.call;
+    const visit = new Visit(this.parts.filter(({ exclusive }) => exclusive).map(({ key }) => key));
+    lobby.enter(visit);
+    try {
+      if (!visit.admitted) await this.#awaitAdmission(visit);
+
+      const takes = this.parts.map((part, i) => () => this.#takeInOrder(part, i, visit.rival));
+      const all = await acquireAll(takes, waitMs, { elapsed: this.#elapsed, onFailure: () => this.#giveBack(0) });
+      leaveAfter(all, lobby, visit);
+      return all;
+    } catch (error) {
+      lobby.leave(visit);
+      for (const key of this.#reportedWaits) reporter?.reportFailure(key, this.#elapsed(), error, waitMs, signals);
+      throw error;
+    }
+  }
+
+  async #awaitAdmission(visit: Visit): Promise<void> {
+    const { lobby } = this.call;
+    const blocker = lobby.blocker(visit);
+    const woken = new Cancellation();
+    visit.wake = () => woken.abort();
+    if (blocker !== undefined) this.#reportWait(blocker);
+
+    while (!visit.admitted) {
+      await this.#sleep(Math.min(BRIEF, this.#patienceLeft()), woken);
+      if (this.#isStopped() || this.#patienceLeft() <= 0) lobby.admit(visit);
+      else lobby.tolerate(visit);
+    }
+  }
+
+  /** Returns the lease of part i. The rounds precede the first part, also if the multi starts over. */
+  async #takeInOrder(part: Part, i: number, rival: boolean): Promise<RenewedLease> {
+    if (i === 0 && this.parts.length > 1) await this.#runRounds(rival);
+
+    let lease = this.#held[i];
+    this.#held[i] = undefined;
+    if (!lease && !this.#reportedWaits.has(part.key)) return await part.take(this.#elapsed(), "reported");
+
+    lease ??= await part.take(this.#elapsed(), "hidden");
+    this.#reveal(lease);
+    return lease;
+  }
+
+  /** Ends with all leases in #held, or with the first few if the multi must take the rest in order. */
+  async #runRounds(rival: boolean): Promise<void> {
+    const past = { keys: this.parts.length, rival, turns: 0, afterTurn: false, lastTurnMs: 0 };
+    for (let number = 1; ; number++) {
+      const outcome = await this.#tryAll();
+      const missing = this.#held.indexOf(undefined);
+      const part = this.parts[missing];
+      if (!part) return;
+
+      const { action, limitMs } = nextStep({ ...past, ...outcome, number });
+      if (action === "insist") return await this.#giveBack(missing);
+
+      this.#reportWait(part.key);
+      past.afterTurn = action === "queue";
+      if (action === "pause") {
+        await this.#giveBack(0);
+        await this.#sleep(Math.random() * limitMs);
+      } else {
+        past.lastTurnMs = await this.#queue(part, missing, limitMs);
+        past.turns++;
+      }
+    }
+  }
+
+  /** Concurrently tries the locks that are not held yet. */
+  async #tryAll(): Promise<Pick<Round, "busy" | "shared" | "failed" | "tookMs" | "patienceLeftMs">> {
+    const began = this.#elapsed();
+    const errors: unknown[] = [];
+    await Promise.all(this.parts.map(async (part, i) => {
+      try {
+        this.#held[i] ??= await part.take(began, "probe");
+      } catch (error) {
+        errors.push(error);
+      }
+    }));
+
+    const refusals = errors.filter((error) => error instanceof LockHeldError);
+    return {
+      busy: refusals.length,
+      shared: refusals.some(({ holder }) => holder !== undefined && sharers.has(holder)),
+      failed: refusals.length < errors.length || this.#isStopped(), // A signal's reason may be another lock's LockHeldError.
+      tookMs: this.#elapsed() - began,
+      patienceLeftMs: this.#patienceLeft(),
+    };
+  }
+
+  /** Waits for part i, and returns how long that took. It keeps the earlier locks for at most keepMs. */
+  async #queue(part: Part, i: number, keepMs: number): Promise<number> {
+    await this.#giveBack(keepMs > 0 ? i : 0);
+    let givenBack: Promise<void> | undefined;
+    const timer = keepMs > 0 ? setTimeout(() => void (givenBack = this.#giveBack(0)), keepMs) : undefined;
+
+    const began = this.#elapsed();
+    try {
+      this.#held[i] = await part.take(began, "hidden");
+      return this.#elapsed() - began;
+    } finally {
+      clearTimeout(timer);
+      await givenBack; // Otherwise the next round would find those keys held.
+    }
+  }
+
+  /** Releases the locks from index i on. */
+  async #giveBack(i: number): Promise<void> {
+    const leases = this.#held.slice(i).filter((lease) => lease !== undefined);
+    this.#held.fill(undefined, i);
+    await Promise.allSettled(leases.map((lease) => lease.release()));
+  }
+
+  /** Sleeps for ms, but only until woken is aborted, a signal is aborted, or the client is closed. */
+  async #sleep(ms: number, woken = new Cancellation()): Promise<void> {
+    if (this.#isStopped()) return;
+
+    const undos = this.call.signals.map((signal) => onAbort(signal, () => woken.abort()));
+    undos.push(this.call.server.waits.add(() => Promise.resolve(woken.abort())));
+    await sleep(Math.max(ms, 0), { signal: woken }).catch(() => undefined);
+    for (const undo of undos) undo();
+  }
+
+  #isStopped(): boolean {
+    return this.call.server.closing !== undefined || this.call.signals.some(({ aborted }) => aborted);
+  }
+
+  #patienceLeft(): number {
+    return this.#patienceMs - this.#elapsed();
+  }
+
+  /** The observer sees one wait for each key that has kept the multi waiting. */
+  #reportWait(key: string): void {
+    if (!this.call.reporter || this.#reportedWaits.has(key)) return;
+    this.#reportedWaits.add(key);
+    this.call.reporter.report("acquiring", key);
+  }
+
+  /** Reports a hidden lease that the multi keeps. */
+  #reveal(lease: RenewedLease): void {
+    const { reporter } = this.call;
+    if (!reporter) return;
+
+    const hasWaited = this.#reportedWaits.delete(lease.key);
+    if (!hasWaited) reporter.report("acquiring", lease.key);
+    lease.observe(reporter, hasWaited ? this.#elapsed() : 0);
+  }
+}
+
+/** Ends visit when the store has responded to the release of the first lock, or that lock is lost. */
+function leaveAfter({ leases: [first] }: Leases, lobby: Lobby, visit: Visit): void {
+  let hasLeft = false;
+  const leave = (): void => {
+    if (!hasLeft) lobby.leave(visit);
+    hasLeft = true;
+  };
+  first?.ended().then(leave, leave);
+  first?.onLoss(leave);
+}

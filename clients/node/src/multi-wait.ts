@@ -1,0 +1,160 @@
+// Decides how a multi waits, without a clock or I/O. Go's internal/multiwait has the same rule, with its reasons, and
+// clients/testdata/multi-wait.json has the cases for both.
+
+/** The longest that a multi pauses, keeps keys while it queues, or stays in the lobby without tolerating another rival. */
+export const BRIEF = 1000;
+const LONGEST_PATIENCE = 30_000;
+const PAUSE_TRIPS = 32; // the longest pause, in round trips
+const MOST_TRIES = 64; // after so many tries, a multi stops pausing
+const MOST_TURNS = 3; // after so many turns in a queue, it insists
+
+/** Returns for how long a multi with the given wait limit lets later callers overtake it. */
+export function patience(limitMs: number): number {
+  return Math.min(limitMs / 2, LONGEST_PATIENCE);
+}
+
+/** A round of concurrent tries that did not get all keys. */
+export interface Round {
+  keys: number;
+  /** 1 for the first round. */
+  number: number;
+  /** How many keys were held by others. */
+  busy: number;
+  /** Shares hold one of the busy keys. */
+  shared: boolean;
+  /** A try ended in an error other than a busy key. */
+  failed: boolean;
+  /** The lobby admitted the multi although another multi of its client uses one of its keys. */
+  rival: boolean;
+  /** How often the multi has queued so far. */
+  turns: number;
+  /** The round began with the key for which the multi had queued. */
+  afterTurn: boolean;
+  lastTurnMs: number;
+  tookMs: number;
+  patienceLeftMs: number;
+}
+
+/**
+ * What follows a round. The multi always gives back the keys after the first one that it did not get.
+ *
+ * - pause: give back all keys, and sleep for a random time up to limitMs.
+ * - queue: wait for the first busy key in the store's queue, and keep the earlier keys for at most limitMs.
+ * - insist: keep the earlier keys, and take the others in order.
+ */
+export interface Step {
+  action: "pause" | "queue" | "insist";
+  limitMs: number;
+}
+
+export function nextStep(round: Round): Step {
+  if (round.failed) return { action: "insist", limitMs: 0 };
+  if (round.afterTurn && isLastTurn(round)) return { action: "insist", limitMs: 0 };
+
+  const oneBusyKeyAtFirst = round.number === 1 && round.busy === 1;
+  if (oneBusyKeyAtFirst) return { action: "queue", limitMs: round.rival ? BRIEF : 0 };
+
+  const hasTriedEnough = round.number * round.keys >= MOST_TRIES || round.patienceLeftMs <= 0;
+  if (round.shared || hasTriedEnough) return { action: "queue", limitMs: 0 };
+
+  const roundTrip = Math.max(round.tookMs, 1);
+  return { action: "pause", limitMs: Math.min(PAUSE_TRIPS * roundTrip, BRIEF, round.patienceLeftMs) };
+}
+
+function isLastTurn({ keys, turns, shared, lastTurnMs, patienceLeftMs }: Round): boolean {
+  return turns >= MOST_TURNS || shared || keys * lastTurnMs >= patienceLeftMs;
+}
+
+/** One call of a multi, from its arrival until it fails or releases its keys. */
+export class Visit {
+  admitted = false;
+  /** When it was admitted, another admitted visit had one of its keys. */
+  rival = false;
+  /** How many admitted visits it tolerates on each key. */
+  tolerated = 0;
+  /** Called if the departure of another visit admits it. */
+  wake?: () => void;
+
+  /** keys are those that it wants exclusively. */
+  constructor(readonly keys: string[]) {}
+}
+
+/** The visits that have one key. */
+interface Demand {
+  admitted: number;
+  /** In order of arrival. */
+  waiting: Set<Visit>;
+}
+
+/** Keeps the multis of one client from competing in the store. It only delays requests. */
+export class Lobby {
+  readonly #demands = new Map<string, Demand>();
+
+  /** How many keys some visit has. */
+  get size(): number {
+    return this.#demands.size;
+  }
+
+  /** Adds visit, and admits it unless it is blocked. */
+  enter(visit: Visit): void {
+    for (const key of visit.keys) this.#demand(key).waiting.add(visit);
+    this.#admitUnlessBlocked(visit);
+  }
+
+  /** Lets visit accept one more rival on each key, which may admit it. */
+  tolerate(visit: Visit): void {
+    visit.tolerated++;
+    this.#admitUnlessBlocked(visit);
+  }
+
+  /** Admits visit, whatever its rivals. */
+  admit(visit: Visit): void {
+    if (visit.admitted) return;
+
+    visit.admitted = true;
+    for (const key of visit.keys) {
+      const demand = this.#demand(key);
+      visit.rival ||= demand.admitted > 0;
+      demand.admitted++;
+      demand.waiting.delete(visit);
+    }
+  }
+
+  /** Removes visit, and admits those that it has blocked, the oldest of each key first. */
+  leave(visit: Visit): void {
+    this.admit(visit);
+    for (const key of visit.keys) this.#demand(key).admitted--;
+
+    for (const key of visit.keys) {
+      const demand = this.#demand(key);
+      for (const next of demand.waiting) {
+        if (demand.admitted > next.tolerated) break; // Later visits tolerate no more rivals.
+        this.#admitUnlessBlocked(next);
+        if (next.admitted) next.wake?.();
+      }
+      if (demand.admitted === 0 && demand.waiting.size === 0) this.#demands.delete(key);
+    }
+  }
+
+  /** Returns the first key that keeps visit waiting, if any. */
+  blocker(visit: Visit): string | undefined {
+    let blocking: string | undefined;
+    let contended = 0;
+    for (const key of visit.keys) {
+      const { admitted, waiting } = this.#demand(key);
+      if (admitted + waiting.size > 1) contended++;
+      if (admitted > visit.tolerated) blocking ??= key;
+    }
+    return contended > 1 ? blocking : undefined; // A single hot key is better served by its own queue.
+  }
+
+  #admitUnlessBlocked(visit: Visit): void {
+    if (this.blocker(visit) === undefined) this.admit(visit);
+  }
+
+  #demand(key: string): Demand {
+    let demand = this.#demands.get(key);
+    if (!demand) this.#demands.set(key, (demand = { admitted: 0, waiting: new Set() }));
+    return demand;
+  }
+}
