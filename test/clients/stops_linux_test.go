@@ -216,7 +216,7 @@ func startStopRun(t *testing.T, s stoppable, moment stopMoment) *stopRun {
 	return r
 }
 
-// takeLastKeys makes the service wait. A multi then holds its first key.
+// takeLastKeys makes the service wait. A multi with a once then holds its first key.
 func (r *stopRun) takeLastKeys() {
 	for _, l := range r.locks {
 		lease, err := r.client.Mutex(l.lastKey()).Acquire(r.t.Context())

@@ -134,11 +134,14 @@ func severalKeys(s scene) {
 	ask("wait", 0).want("LockHeldError")
 	low.await(0, 0)
 
+	lowRival := w.hold(low.key, "ttl", long)
 	cancelled := ask("cancellable", true)
+	low.await(1, 1) // it queues for the first busy key
+	lowRival.leave()
 	high.await(1, 1)
-	low.await(1, 0)
+	low.await(0, 0) // and gives that key back while it waits for the other
 	cancelled.do("cancel").want("cancelled")
-	low.await(0, 0)
+	high.await(1, 0)
 
 	both := ask()
 	rival.leave()

@@ -21,7 +21,14 @@ RELEASE_TIMEOUT = 5.0
 class Release(Renewal):
     """The part of a Lease that ends it, and decides whether the run of a once job counts."""
 
-    __slots__ = ("_exit_watches", "_is_once", "_job_is_due", "_release_is_owed", "_warned_of_failed_release")
+    __slots__ = (
+        "_exit_watches",
+        "_is_once",
+        "_job_is_due",
+        "_on_end",
+        "_release_is_owed",
+        "_warned_of_failed_release",
+    )
 
     def _init_release(self, resumed: bool, once: bool) -> None:
         # SINGLE_USE tells the server that the claim's id will not be used again. A resumed lease can't
@@ -37,6 +44,7 @@ class Release(Renewal):
         self._warned_of_failed_release = False
         self._forget_block: Callable[[], None] | None = None
         self._exit_watches: tuple[_exits.Watch, ...] = ()
+        self._on_end: Callable[[], None] | None = None
 
     def allow_retry(self) -> None:
         """Don't count this run of a Client.once job: after the release, it can run again in this period.
@@ -112,6 +120,19 @@ class Release(Renewal):
         self._keeper.leases.discard(self)
         self._keeper.deadlines.remove(self._loss)
         self._keeper.renewals.remove(self._renew_when_due)
+        if self not in self._keeper.releasing:  # Otherwise _release notifies, after the store's response.
+            self._notify_end()
+
+    def _after_end(self, call: Callable[[], None]) -> None:
+        """Call call when the lease is lost or detached, or its release has returned. It may come twice."""
+        self._on_end = call
+        if self._has_ended():
+            self._notify_end()
+
+    def _notify_end(self) -> None:
+        if call := self._on_end:
+            self._on_end = None
+            call()
 
     def _release_operation(self) -> Operation[None]:
         return Operation(self._server, self._release_steps())
@@ -161,6 +182,7 @@ class Release(Renewal):
             raise
         finally:
             self._keeper.releasing.discard(self)
+            self._notify_end()
             self._keeper.end_block(self)
             if not self._loss_message:
                 self._break_cycles()

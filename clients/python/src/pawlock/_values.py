@@ -15,8 +15,9 @@ class Holder:
     left: float | None
     """Seconds until its lock expires unless renewed, or None if there is no known expiry."""
 
-    # blocker_of sets this. It is no field, so that asdict and astuple leave it out.
+    # blocker_of sets these. They are no fields, so that asdict and astuple leave them out.
     _working_for: ClassVar[float | None] = None
+    _shares: ClassVar[bool] = False
     # read_holder sets this in the same way: the name by which the server can force its release.
     _name: ClassVar[str | None] = None
 
@@ -44,6 +45,8 @@ def holder_of(answer: dict[str, Any]) -> Holder | None:
 def blocker_of(answer: dict[str, Any]) -> Holder | None:
     """Return the first holder in a refusal. If it has not finished, it has the seconds since its grant."""
     holder = holder_of(answer)
+    if holder and answer["holders"][0].get("shared"):
+        object.__setattr__(holder, "_shares", True)
     if holder and holder.token:
         fields = answer["holders"][0]
         if fields.get("age_ms", -1) >= 0 and not fields.get("done"):

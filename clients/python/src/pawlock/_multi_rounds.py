@@ -1,0 +1,223 @@
+"""A multi that waits with empty hands. It does what _multi_wait decides."""
+
+import math
+import random
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+
+from . import _clock, _ctrl_c, _fanout, _native
+from ._claim import Claim
+from ._errors import AbortedError, LockHeldError, LockLostError, PawlError
+from ._events import AcquireEvents
+from ._lease import Lease
+from ._lock import Lock
+from ._multi_wait import BRIEF, Round, Visit, next_step, patience
+from ._turns import Abort, Turn, at_once
+from ._values import Holder
+
+
+class Rounds:
+    """One call of a waiting multi with several keys.
+
+    claim_for(i, limit) creates a claim on lock i, which waits at most for limit. nested has each lock's
+    enclosing holder. wait is the shortest wait limit of any lock.
+    """
+
+    events: AcquireEvents | None = None  # It reports its waits itself.
+
+    def __init__(
+        self,
+        locks: list[Lock],
+        nested: list[Holder | None],
+        claim_for: Callable[[int, float], Claim],
+        wait: float,
+        abort: Abort,
+    ) -> None:
+        self.wait, self.abort = wait, abort
+        self._locks, self._nested, self._claim_for = locks, nested, claim_for
+        self._keeper = locks[0]._kind.keeper()
+        self._patient_until = _clock.now() + patience(wait)
+        self._visit = Visit([lock._key for lock in locks if lock._kind.shares == 1])
+
+        self._held: dict[int, Lease] = {}  # by the lock's index. The observer does not know these leases.
+        self._unreported: dict[int, AcquireEvents | None] = {}  # the events of the claims that got them
+        self._reported_waits: dict[int, AcquireEvents] = {}  # The observer has seen them begin, but not end.
+        self._has_failed = False
+
+    @contextmanager
+    def queued(self, start: Callable[[], None], cancelled: Callable[[], bool]) -> Iterator[None]:
+        """Call start when a task may use a thread. Only a limited number with the same first key may."""
+        first = self._locks[0]
+        turn = Turn((first._kind.server.store, "multi", first._key), at_once())
+        turn.wake = self.abort.interrupt = start
+        turn.cancelled = cancelled
+        self._keeper.waits.add(self)
+        try:
+            if turn.wait(0) or self._keeper.closed:
+                start()
+            yield
+        finally:
+            if self._keeper is first._kind.keeper():  # In a forked child, the queue belongs to the parent.
+                turn.leave()
+            self._keeper.waits.discard(self)
+
+    def leave_if_closed(self) -> PawlError | None:
+        return self._closed_error() if self._keeper.closed else None
+
+    def _close(self) -> None:
+        """Do nothing, because Client.close finds the claims and the leases itself."""
+
+    @contextmanager
+    def visit(self) -> Iterator[Callable[[], None]]:
+        """Pass the lobby. After success, the caller must call the result when its first lease has ended."""
+        leave = partial(self._keeper.leave_lobby, self._visit)
+        self._keeper.waits.add(self)
+        try:
+            self._await_admission()
+            yield leave
+        except BaseException as error:
+            self._has_failed = True
+            leave()
+            self.give_back(0)
+            for events in self._reported_waits.values():
+                events.__exit__(type(error), error, None)
+            raise
+        finally:
+            self._keeper.waits.discard(self)
+
+    def _await_admission(self) -> None:
+        visit, lobby = self._visit, self._keeper.lobby
+        with self._keeper.lobby_mutex:
+            lobby.enter(visit)
+            blocker = None if visit.admitted else lobby.blocker(visit)
+        if blocker is None:
+            return
+
+        self._report_wait([lock._key for lock in self._locks].index(blocker))
+        woken, home = _native.callers_event(), _native.thread_of_greenlets()
+
+        def wake() -> None:
+            if _native.thread_of_greenlets() == home:  # Another thread can't wake a greenlet.
+                woken.set()
+
+        visit.wake = wake
+        self.abort.interrupt = woken.set
+        while not visit.admitted:
+            self._raise_if_stopped()
+            _ctrl_c.wait(woken.wait, max(min(BRIEF, self._patient_until - _clock.now()), 0))
+            with self._keeper.lobby_mutex:
+                if _clock.now() >= self._patient_until:
+                    lobby.admit(visit)
+                else:
+                    lobby.tolerate(visit)
+
+    def take(self, i: int) -> Lease:
+        """Return the lease on lock i. The rounds precede the first lock, also if the multi starts over."""
+        if i == 0:
+            self._run_rounds()
+
+        if i not in self._held:
+            claim = self._claim_for(i, math.inf)
+            claim.events = self._reported_waits.pop(i, claim.events)
+            with self._locks[i]._attempt(self._nested[i]):
+                return claim.acquire(urgent=i > 0)
+
+        if events := self._reported_waits.pop(i, self._unreported[i]):
+            with events:
+                self._held[i]._observe(events, undo=self._held[i].release)
+        return self._held.pop(i)
+
+    def _run_rounds(self) -> None:
+        """End with all leases in _held, or with the first few if the multi must take the rest in order."""
+        last = Round(len(self._locks), rival=self._visit.rival)
+        while True:
+            self._try_all(last)
+            missing = next((i for i in range(last.keys) if i not in self._held), None)
+            if missing is None:
+                return
+
+            action, limit = next_step(last)
+            self.give_back(missing)
+            if action == "insist":
+                return
+
+            self._report_wait(missing)
+            last.after_turn = action == "queue"
+            if action == "pause":
+                self.give_back(0)
+                self.abort.wait(random.uniform(0, limit))
+                self._raise_if_stopped()
+            else:
+                began = _clock.now()
+                self._queue(missing, limit)
+                last.last_turn = _clock.now() - began
+                last.turns += 1
+
+    def _try_all(self, last: Round) -> None:
+        """Try the locks that are not held yet, and record the outcome in last."""
+        blockers: list[Holder | None] = []
+
+        def probe(i: int) -> None:
+            if last.failed:  # In an outage, each further try would take a whole timeout.
+                return
+            claim = self._claim_for(i, 0)
+            claim.retries = False
+            try:
+                self._acquire_hidden(i, claim)
+            except LockHeldError as held:
+                blockers.append(held.holder)
+            except PawlError:
+                last.failed = True
+
+        began = _clock.now()
+        _fanout.for_each(probe, (i for i in range(last.keys) if i not in self._held))
+        last.number += 1
+        last.busy = len(blockers)
+        last.shared = any(holder and holder._shares for holder in blockers)
+        last.took = _clock.now() - began
+        last.patience_left = self._patient_until - _clock.now()
+
+    def _queue(self, i: int, keep_for: float) -> None:
+        """Wait for lock i, and keep the earlier locks for at most keep_for."""
+        with self._locks[i]._attempt(self._nested[i]):
+            if keep_for and self._held:
+                # A shorter wait needs no timer thread. If it expires, the multi queues again at the back.
+                with suppress(LockHeldError):
+                    return self._acquire_hidden(i, self._claim_for(i, keep_for), outage_wait=self.wait)
+            self.give_back(0)
+            return self._acquire_hidden(i, self._claim_for(i, math.inf))
+
+    def _acquire_hidden(self, i: int, claim: Claim, outage_wait: float = 0) -> None:
+        self._unreported[i], claim.events = claim.events, None
+        claim.outage_wait = max(claim.outage_wait, outage_wait)
+        self._held[i] = claim.acquire(urgent=bool(self._held))
+        if self._has_failed:  # An exception such as KeyboardInterrupt has left this helper thread behind.
+            self.give_back(0)
+
+    def give_back(self, first: int) -> None:
+        """Release the hidden leases from index first on."""
+
+        def release(i: int) -> None:
+            if lease := self._held.get(i):
+                with suppress(LockLostError):
+                    lease.release()
+                self._held.pop(i, None)
+
+        _fanout.for_each(release, [i for i in list(self._held) if i >= first])
+
+    def _report_wait(self, i: int) -> None:
+        """Let the observer see one wait for each key that has kept the multi waiting."""
+        if i in self._reported_waits:
+            return
+        if events := self._claim_for(i, math.inf).events:
+            self._reported_waits[i] = events.__enter__()
+
+    def _raise_if_stopped(self) -> None:
+        if self._keeper.closed:
+            raise self._closed_error()
+        if self.abort.is_set():
+            raise AbortedError
+
+    def _closed_error(self) -> PawlError:
+        return PawlError(f"acquire {self._locks[0]._key!r}: the client is closed")
