@@ -11,7 +11,7 @@ import (
 	adapter "github.com/pawlock/pawl/redis/goredis"
 )
 
-// TestMulti compares a Multi, which takes one round trip per key, with redislock's ObtainMulti, which
+// TestMulti compares a Multi, which sends a request for each key, with redislock's ObtainMulti, which
 // takes all keys in one script.
 func TestMulti(t *testing.T) {
 	addrs := delayed(t, newServers(t, 1).addrs())
