@@ -4,24 +4,17 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-
-	"github.com/pawlock/pawl"
 )
 
 // On PostgreSQL, Transact sets a canary: a setting that disappears with its transaction. A savepoint
 // would cost a subtransaction there.
 const (
-	setCanarySQL = `set_config('pawl.fenced', 'on', true)`
-
-	// Without the comment, Pgpool may ask a standby.
-	readCanarySQL = `/*NO LOAD BALANCE*/ SELECT current_setting('pawl.fenced', true)`
+	setCanarySQL  = `set_config('pawl.fenced', 'on', true)`
+	readCanarySQL = onPrimary + `SELECT current_setting('pawl.fenced', true)`
 )
 
-// openingUpsert returns PostgreSQL's raise statement for a transaction under leases. Before it waits
-// for the row, it sets the canary and the limits, which so take no statement of their own.
-func openingUpsert(leases pawl.MultiLease) string {
-	return postgresInsert + "WHERE " + setCanarySQL + " || " + limitsSQL(leases) + " <> ''\n" + postgresOnConflict
-}
+// onPrimary keeps Pgpool from sending a statement to a standby.
+const onPrimary = "/*NO LOAD BALANCE*/ "
 
 // unlessCanaryIsGone calls write, and then fails unless tx is still open, and can commit. The commit
 // itself does not show that: after a failed statement it rolls back, and Pgpool may report a success.

@@ -42,19 +42,6 @@ func Migration(d Dialect) string {
 	return statements[d].table
 }
 
-// These are the two halves of PostgreSQL's raise. A WHERE clause may stand between them.
-const (
-	postgresInsert = `INSERT INTO pawl_fence AS f (resource, lock_name, exclusive, shared)
-SELECT convert_from($1, getdatabaseencoding()), convert_from($2, getdatabaseencoding()), $3::bigint, $4::bigint
-`
-	postgresOnConflict = `ON CONFLICT (resource) DO UPDATE SET
-	exclusive = CASE WHEN f.lock_name = excluded.lock_name AND f.exclusive <= excluded.exclusive AND f.shared <= excluded.exclusive
-		THEN excluded.exclusive ELSE f.exclusive END,
-	shared = CASE WHEN f.lock_name = excluded.lock_name AND f.exclusive <= excluded.shared
-		THEN greatest(f.shared, excluded.shared) ELSE f.shared END
-RETURNING encode(convert_to(lock_name, getdatabaseencoding()), 'hex'), exclusive, shared`
-)
-
 // statements holds the SQL of each dialect. The parameters of raise are the resource, the lock
 // name, an exclusive token number and a shared token number. One of the two numbers is 0. Names are
 // sent as bytes, so that no setting of the connection can alter them.
@@ -81,7 +68,14 @@ var statements = map[Dialect]struct {
 	shared    bigint NOT NULL                        -- and of those who shared it
 );
 `,
-		raise: postgresInsert + postgresOnConflict,
+		raise: `INSERT INTO pawl_fence AS f (resource, lock_name, exclusive, shared)
+SELECT convert_from($1, getdatabaseencoding()), convert_from($2, getdatabaseencoding()), $3::bigint, $4::bigint
+ON CONFLICT (resource) DO UPDATE SET
+	exclusive = CASE WHEN f.lock_name = excluded.lock_name AND f.exclusive <= excluded.exclusive AND f.shared <= excluded.exclusive
+		THEN excluded.exclusive ELSE f.exclusive END,
+	shared = CASE WHEN f.lock_name = excluded.lock_name AND f.exclusive <= excluded.shared
+		THEN greatest(f.shared, excluded.shared) ELSE f.shared END
+RETURNING encode(convert_to(lock_name, getdatabaseencoding()), 'hex'), exclusive, shared`,
 		lock: `SELECT encode(convert_to(lock_name, getdatabaseencoding()), 'hex') FROM pawl_fence
 WHERE resource = convert_from($1, getdatabaseencoding()) COLLATE "C"`,
 	},
@@ -110,7 +104,7 @@ ON DUPLICATE KEY UPDATE
 		lock: `SELECT lock_name FROM pawl_fence WHERE resource = UNHEX(?)`,
 
 		// In MySQL, a deadlock rolls back the whole transaction, and a DDL statement commits it. If the
-		// caller misses that, its later statements run outside the transaction, and Commit reports no
+		// caller misses that, its later statements run in another transaction, and Commit reports no
 		// error. The savepoint detects this: it disappears with the transaction, so releasing it fails.
 		begun: `SAVEPOINT pawl_fence`,
 		ends:  `RELEASE SAVEPOINT pawl_fence`,

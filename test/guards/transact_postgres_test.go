@@ -177,6 +177,25 @@ func TestACommitThatPostgresRefusesReturnsTheDriversError(t *testing.T) {
 	})
 }
 
+func TestOnlyASerializationFailureOfTheCommitAllowsARetry(t *testing.T) {
+	eachPostgresDriver(t, func(t *testing.T, rig postgresRig) {
+		execute(t, rig.admin, "CREATE FUNCTION refuse(code text) RETURNS int LANGUAGE plpgsql AS 'BEGIN RAISE USING ERRCODE = code; END'")
+		for code, wantRetry := range map[string]bool{"40001": true, "23505": false} {
+			job := memoryClient(t).Once("job", 24*time.Hour)
+			err := rig.transact(t.Context(), job.Lock(), func(_ context.Context, run runner) error {
+				_, err := run("DECLARE late CURSOR WITH HOLD FOR SELECT refuse('" + code + "')") // the commit evaluates it
+				return err
+			})
+			if refusal, ok := err.(*pgconn.PgError); !ok || refusal.Code != code {
+				t.Errorf("got %#v, want the driver's error %s", err, code)
+			}
+			if ran, err := job.Do(t.Context(), func(context.Context, *pawl.Lease) error { return nil }); ran != wantRetry || err != nil {
+				t.Errorf("after %s: got %t and %v for the retry, want %t", code, ran, err, wantRetry)
+			}
+		}
+	})
+}
+
 func TestAnInterruptedTransactionOnPostgresCommitsNothing(t *testing.T) {
 	eachPostgresDriver(t, func(t *testing.T, rig postgresRig) {
 		client := memoryClient(t).With(pawl.Options{RenewEvery: 20 * time.Millisecond})

@@ -7,10 +7,12 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/fence"
 	"github.com/pawlock/pawl/fence/fencesql"
 	"github.com/pawlock/pawl/memory"
@@ -157,10 +159,46 @@ func TestTransact(t *testing.T) {
 			}
 		})
 
-		t.Run("refuses a share", func(t *testing.T) {
-			for _, lock := range []*pawl.Lock{client.ReadLock("share"), client.Semaphore("share", 2)} {
+		t.Run("obeys a later reader, and another lock", func(t *testing.T) {
+			both := client.Multi(client.Mutex("50%/a"), client.Mutex("50%/b"))
+			must(t, guard.TransactMulti(t.Context(), both, write("percent")))
+			must(t, fence.Raise(pawl.ContextWithToken(t.Context(), pawl.Token{Key: "50%/b", Shared: true, Number: 1 << 52}), guard, "50%/b"))
+			if err := guard.TransactMulti(t.Context(), both, write("percent")); !errors.Is(err, fence.ErrStale) {
+				t.Errorf("after a later reader: got %v, want ErrStale", err)
+			}
+
+			must(t, fence.Raise(pawl.ContextWithToken(t.Context(), pawl.Token{Key: "another", Number: 1}), guard, "taken"))
+			if err := guard.Transact(t.Context(), client.Mutex("taken"), write("percent")); !errors.As(err, new(*fence.OtherLockError)) {
+				t.Errorf("on the row of another lock: got %v, want an OtherLockError", err)
+			}
+			wantRows(t, "percent", 1)
+		})
+
+		t.Run("fences a key that is not ASCII", func(t *testing.T) {
+			both := client.Multi(client.Mutex("e"), client.Mutex("é"))
+			must(t, guard.TransactMulti(t.Context(), both, write("accent")))
+			seeLaterToken(t, "é")
+			if err := guard.TransactMulti(t.Context(), both, write("accent")); !errors.Is(err, fence.ErrStale) {
+				t.Errorf("got %v, want ErrStale", err)
+			}
+			wantRows(t, "accent", 1)
+		})
+
+		t.Run("refuses a share and a long key before the wait", func(t *testing.T) {
+			long := strings.Repeat("k", fence.MaxResource+1)
+			for _, key := range []string{"share", long} {
+				rival, err := client.Mutex(key).Acquire(t.Context())
+				must(t, err)
+				defer rival.Release(t.Context())
+			}
+
+			impatient := client.With(pawl.Options{Wait: time.Millisecond})
+			for _, lock := range []*pawl.Lock{impatient.ReadLock("share"), impatient.Semaphore("share", 2), impatient.Mutex(long)} {
 				if err := guard.Transact(t.Context(), lock, write("share")); !errors.Is(err, pawl.ErrInvalid) {
 					t.Errorf("got %v, want ErrInvalid", err)
+				}
+				if err := guard.TransactMulti(t.Context(), impatient.Multi(client.Mutex("a"), lock), write("share")); !errors.Is(err, pawl.ErrInvalid) {
+					t.Errorf("in a Multi: got %v, want ErrInvalid", err)
 				}
 			}
 			wantRows(t, "share", 0)
@@ -172,6 +210,43 @@ func TestTransact(t *testing.T) {
 			}))
 			if !errors.Is(err, fence.ErrNested) || !strings.Contains(err.Error(), "TransactMulti") {
 				t.Errorf("got %v, want ErrNested with advice", err)
+			}
+		})
+
+		t.Run("another database does not hide the enclosing transaction", func(t *testing.T) {
+			other := fencesql.New(sqliteFile(t).open(), fencesql.SQLite)
+			err := guard.Transact(t.Context(), client.Mutex("outer"), func(ctx context.Context, _ *sql.Tx) error {
+				return other.Transact(ctx, client.Mutex("between"), func(ctx context.Context, _ *sql.Tx) error {
+					return guard.Transact(ctx, client.Mutex("inner"), write("inner"))
+				})
+			})
+			if !errors.Is(err, fence.ErrNested) {
+				t.Errorf("got %v, want ErrNested", err)
+			}
+		})
+
+		t.Run("a finished transaction encloses nothing", func(t *testing.T) {
+			var later context.Context
+			must(t, guard.Transact(t.Context(), client.Mutex("first"), func(ctx context.Context, _ *sql.Tx) error {
+				later = context.WithoutCancel(ctx)
+				return nil
+			}))
+			must(t, guard.Transact(later, client.Mutex("follow-up"), write("follow-up")))
+		})
+
+		t.Run("an interrupted Once can ask for a retry", func(t *testing.T) {
+			job := client.Once("interrupted job", 24*time.Hour)
+			ctx, interrupt := context.WithCancelCause(t.Context())
+			_, err := guard.TransactOnce(ctx, job, func(ctx context.Context, _ *sql.Tx) error {
+				interrupt(fs.ErrClosed)
+				<-ctx.Done()
+				return errors.Join(pawl.ErrRetry, ctx.Err())
+			})
+			if !errors.Is(err, pawl.ErrRetry) || !errors.Is(err, fs.ErrClosed) {
+				t.Errorf("got %v, want ErrRetry and the context's cause", err)
+			}
+			if ran, err := guard.TransactOnce(t.Context(), job, write("retry")); !ran || err != nil {
+				t.Errorf("got %t and %v for the retry, want a run", ran, err)
 			}
 		})
 
@@ -212,4 +287,55 @@ func TestTransact(t *testing.T) {
 			}
 		})
 	})
+}
+
+func TestTheWaitForABlockedRowCountsAgainstTheWaitLimit(t *testing.T) {
+	for name, start := range map[string]func(*testing.T) *database{"PostgreSQL": postgres, "MariaDB": mariaDB} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d, client := start(t), memoryClient(t)
+			db := d.open()
+			frozen := beginFenced(t, db, d.dialect, "k", 1)
+			defer frozen.Rollback()
+
+			// Only the Multi has a limit. It is short, so the wait for the row gets its minimum.
+			locks := client.With(pawl.Options{Wait: 4 * time.Second}).Multi(client.Mutex("k"))
+			ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
+			defer cancel()
+			began := time.Now()
+			err := fencesql.New(db, d.dialect).TransactMulti(ctx, locks, func(context.Context, *sql.Tx) error { return nil })
+			if took := time.Since(began); !errors.As(err, new(*pawl.Error)) || errors.Is(err, pawl.ErrHeld) || took < 5*time.Second {
+				t.Errorf("got %v after %v, want a *pawl.Error other than ErrHeld, after at least 5s", err, took)
+			}
+			wantFree(t, client, "k")
+		})
+	}
+}
+
+// Otherwise the release could hand a lost claim over to the next goroutine.
+func TestAStaleTokenMakesTheClientAskTheStore(t *testing.T) {
+	db := sqliteFile(t).open()
+	guard := fencesql.New(db, fencesql.SQLite)
+	must(t, beginFenced(t, db, fencesql.SQLite, "k", 1<<52).Commit())
+
+	var renewals atomic.Int32
+	store := renewalCounter{memory.New(nil), &renewals}
+	client, err := pawl.New(store, &pawl.Options{TTL: time.Hour})
+	must(t, err)
+	defer client.Close()
+
+	err = guard.Transact(t.Context(), client.Mutex("k"), func(context.Context, *sql.Tx) error { return nil })
+	if !errors.Is(err, fence.ErrStale) || renewals.Load() != 1 {
+		t.Errorf("got %v and %d renewals, want ErrStale and one renewal", err, renewals.Load())
+	}
+}
+
+type renewalCounter struct {
+	driver.Backend
+	renewals *atomic.Int32
+}
+
+func (c renewalCounter) Renew(ctx context.Context, claim driver.Claim) (driver.Grant, error) {
+	c.renewals.Add(1)
+	return c.Backend.Renew(ctx, claim)
 }
