@@ -1,6 +1,6 @@
 """Calls a sample of the manual for a sampleRun of test/clients.
 
-sample_caller.py LIBRARY PRINTED CARELESS LIMITED, with the code of the sample and of its two copies.
+sample_caller.py LIBRARY ORDER CODE..., with the code of the sample and of its copies, each after its order.
 Each pool has one connection, so that a dropped connection leaves no broken one in it.
 """
 
@@ -27,7 +27,29 @@ class Latest(pawlock.Observer):
 
 latest = Latest()
 new_client = partial(pawlock.Client, os.environ["REDIS_URL"], observer=latest)
-names = {"locks": new_client(), "suppress": suppress}  # the globals of the samples
+branches = []
+
+
+def start(branch, variables):
+    """Run a coroutine beside the work, whose local variables are the second argument."""
+    branches.append((asyncio.create_task(branch), variables.get("session")))
+
+
+async def join_branches():
+    while branches:
+        task, session = branches.pop()
+        with suppress(Exception):
+            await task
+        if session:  # A late statement has opened it again.
+            await session.close()
+
+
+names = {
+    "locks": new_client(),
+    "suppress": suppress,
+    "start": start,
+    "sleep": asyncio.sleep,
+}  # the samples' globals
 thread = ThreadPoolExecutor(1)  # Django has a connection for each thread.
 
 
@@ -38,6 +60,10 @@ async def set_up():
         return "increment", (1,)
     if LIBRARY == "engine":
         return "update", (open_engine(), 42)
+    if LIBRARY == "request_session":
+        from sqlalchemy import orm
+
+        return "top_up", (orm.scoped_session(orm.sessionmaker(open_engine())), 1)
     return "deposit", (open_engine() if LIBRARY.endswith("session") else await open_pool(), 1)
 
 
@@ -97,7 +123,10 @@ async def call_sample(code, name, arguments):
     exec(code, names)  # noqa: S102 - it is the manual's
     arguments = names["locks"], *arguments  # Django's view ignores its first one.
     if inspect.iscoroutinefunction(names[name]):
-        await names[name](*arguments)
+        try:
+            await names[name](*arguments)
+        finally:
+            await join_branches()
     else:
         await asyncio.wrap_future(thread.submit(names[name], *arguments))
 
@@ -117,7 +146,7 @@ async def respond(call, work):
 
 async def main():
     name, arguments = await set_up()
-    samples = dict(zip(("printed", "careless", "limited"), sys.argv[2:], strict=True))
+    samples = dict(zip(sys.argv[2::2], sys.argv[3::2], strict=True))
     while line := await asyncio.to_thread(sys.stdin.readline):
         call, order = line.split()
         if order in samples:

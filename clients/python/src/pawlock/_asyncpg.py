@@ -1,4 +1,4 @@
-"""Keeps a transaction on asyncpg from hanging when its connection closes.
+"""Lends asyncpg's connections to a block, and keeps it from hanging when its connection closes.
 
 After a cancelled statement, asyncpg waits for that statement's response before it rolls back or closes. Up
 to version 0.31 it waits forever if the connection is lost (https://github.com/MagicStack/asyncpg/issues/1356).
@@ -38,6 +38,39 @@ async def borrow(pool: Any) -> AsyncIterator[Any]:
                     with suppress(OSError):
                         await protocol._wait_for_cancellation()
                 _free_slot_if_closed(connection)
+
+
+@contextmanager
+def lend(connection: Any) -> Iterator[Any]:
+    """Return a twin of a pool's proxy for connection, which rejects statements after the block.
+
+    The pool disables its own proxy only after the rollback, so another task's statement could commit alone.
+    """
+    if getattr(type(connection), "__slots__", ()) != ("_con", "_holder"):
+        yield connection
+        return
+
+    twin = object.__new__(type(connection))
+    twin._con, twin._holder = connection._con, connection._holder
+    try:
+        yield twin
+    finally:
+        twin._con = None
+
+
+@contextmanager
+def close_if_left_open(connection: Any) -> Iterator[None]:
+    """Close connection if another task's statement has kept asyncpg from sending the commit or the rollback.
+
+    SQLAlchemy returns it to the pool in its transaction, which would block the key and fail every later user.
+    """
+    try:
+        yield
+    except Exception as error:
+        was_busy = "another operation is in progress" in str(error)
+        if was_busy and connection.is_in_transaction():
+            connection.terminate()
+        raise
 
 
 @contextmanager
