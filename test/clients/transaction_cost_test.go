@@ -31,7 +31,7 @@ type costedLibrary struct {
 }
 
 func costedLibraries() []costedLibrary {
-	return slices.Concat(costedInGo(), costedInPython())
+	return slices.Concat(costedInGo(), costedInPython(), costedInNode())
 }
 
 func costedInGo() []costedLibrary {
@@ -61,9 +61,29 @@ func costedInPython() []costedLibrary {
 		library("asyncpg", fencesql.PostgreSQL, 4),
 		library("django", fencesql.PostgreSQL, 4),
 		library("session", fencesql.PostgreSQL, 4),
-		library("async_session_on_asyncpg", fencesql.PostgreSQL, 4),
+		library("async_session_on_asyncpg", fencesql.PostgreSQL, 5), // SQLAlchemy prepares the fence for each token
 		library("async_session_on_psycopg", fencesql.PostgreSQL, 5), // it asks whether the commit was a rollback
 		library("session_on_mysql", fencesql.MySQL, 6),
+	}
+}
+
+func TestTransactionRoundTrips(t *testing.T) {
+	t.Parallel()
+	for _, library := range costedLibraries() {
+		t.Run(library.name, func(t *testing.T) {
+			r := startRepeater(t, library)
+			for _, keys := range []int{1, 4, 100} {
+				r.repeat(t, keys, warmUp)
+				// A pool may check a connection that has been idle, as after a freeze, so the fewest trips count.
+				fewest := r.repeat(t, keys, 1)
+				for range 3 {
+					fewest = min(fewest, r.repeat(t, keys, 1))
+				}
+				if fewest != library.trips {
+					t.Errorf("%d keys: got %d round trips, want %d", keys, fewest, library.trips)
+				}
+			}
+		})
 	}
 }
 

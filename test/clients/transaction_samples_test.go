@@ -130,12 +130,13 @@ func goTransactions() []transactionSample {
 }
 
 func goTransaction(name, key string, code func(*testing.T) string) transactionSample {
-	return transactionSample{name: name, key: key, hangUp: endsTheWork, command: func(t *testing.T) *exec.Cmd {
+	return transactionSample{name: name, key: key, hangUp: endsTheWork, copies: []string{"impatient"}, command: func(t *testing.T) *exec.Cmd {
 		printed := change(t, code(t), "5 * time.Second", "time.Hour", "MaxHold: time.Minute", "MaxHold: time.Hour")
 		write := regexp.MustCompile(`.*(tx\.\w+)\(ctx, "UPDATE .*\n`).FindStringSubmatch(printed)
 		careless := change(t, printed, write[0], write[0]+fmt.Sprintf("%s(ctx, %q)\n", write[1], failingSQL))
 		limited := change(t, printed, "MaxHold: time.Hour", fmt.Sprint("MaxHold: ", sampleLimit.Nanoseconds()))
-		program := change(t, callerCode(t, "main.go.txt"), "PRINTED", printed, "CARELESS", careless, "LIMITED", limited)
+		impatient := change(t, printed, "Wait: time.Hour", "Wait: 100 * time.Millisecond")
+		program := change(t, callerCode(t, "main.go.txt"), "PRINTED", printed, "CARELESS", careless, "LIMITED", limited, "IMPATIENT", impatient)
 		return exec.CommandContext(t.Context(), buildGoSample(t, program), "0")
 	}}
 }
@@ -184,22 +185,32 @@ func nodeTransaction(name, page, function, send string, changes ...string) trans
 
 func pythonTransactions(which string) []transactionSample {
 	sample := func(name, key, page, begin, send string, changes ...string) transactionSample {
-		hangUp := cannotHangUp
+		hangUp, copies := cannotHangUp, []string{"impatient"}
 		if strings.HasPrefix(send, "await") {
-			hangUp = endsTheTask
+			hangUp, copies = endsTheTask, append(copies, "stray", "branching")
 		}
-		return transactionSample{name: name, key: key, hangUp: hangUp, command: func(t *testing.T) *exec.Cmd {
+		return transactionSample{name: name, key: key, hangUp: hangUp, copies: copies, command: func(t *testing.T) *exec.Cmd {
 			printed := change(t, blocks(t, page, "python", begin)[0], changes...)
 			printed = regexp.MustCompile(`wait=\d+, max_hold=\d+`).ReplaceAllString(printed, "wait=600, max_hold=600")
 			work := regexp.MustCompile(`(?m)(^ {8}.*\n)+`).FindString(printed)
-			careless := change(t, printed, work, work+fmt.Sprintf("        with suppress(Exception): "+send+"\n", failingSQL))
-			limited := change(t, printed, "max_hold=600", fmt.Sprint("max_hold=", sampleLimit.Seconds()))
-			return python(t, which, "sample_caller.py", name, printed, careless, limited)
+			afterWork := func(lines ...string) string {
+				return change(t, printed, work, work+"        "+strings.Join(lines, "\n        ")+"\n")
+			}
+			sending := func(statement string) string { return fmt.Sprintf(send, statement) }
+
+			return python(t, which, "sample_caller.py", name,
+				"printed", printed,
+				"careless", afterWork("with suppress(Exception): "+sending(failingSQL)),
+				"limited", change(t, printed, "max_hold=600", fmt.Sprint("max_hold=", sampleLimit.Seconds())),
+				"impatient", change(t, printed, "wait=600", "wait=0.1"),
+				"stray", afterWork(sending("SELECT 1"), "async def stray():", "    "+sending(failingSQL), "start(stray(), locals())"),
+				"branching", afterWork("async def branch():", "    await sleep(0.05)", "    "+sending("UPDATE account SET balance = 0"), "start(branch(), locals())", "raise ValueError"))
 		}}
 	}
 	return []transactionSample{
 		sample("engine", "invoice/42", "start/python.md", "# billing.py", "db.execute(text(%q))"),
 		sample("session", "account/1", "guides/fencing.md", "from sqlalchemy", "session.flush(); session.execute(text(%q))"),
+		sample("request_session", "account/1", "guides/fencing-sql.md", "def top_up", "session.flush(); session.execute(text(%q))"),
 		sample("async_session", "account/1", "guides/fencing.md", "from sqlalchemy", "await session.flush(); await session.execute(text(%q))",
 			"(engine)", "(engine, class_=AsyncSession)", "def ", "async def ", "with ", "async with ", "session.get", "await session.get"),
 		sample("django", "counter/1", "guides/django.md", "# shop/views.py", "connection.cursor().execute(%q)",
