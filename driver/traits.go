@@ -56,6 +56,11 @@ type Traits struct {
 	// Permits then go to callers that are still waiting.
 	// Don't set it if requests compete to write one record.
 	SingleRoundTrip bool
+
+	// CostlyWrites says that a grant and its release cost more than they save if the key is only given
+	// back. A pawl.Multi then takes its keys in order from the start, and holds the earlier ones while
+	// it waits.
+	CostlyWrites bool
 }
 
 // TooLong returns the error for a field whose value exceeds t.MaxTTL. It adds t.MaxTTLHint to why.

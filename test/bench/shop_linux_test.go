@@ -140,7 +140,8 @@ func TestShopMember(t *testing.T) {
 }
 
 // TestShopOnEveryStore compares a Multi with locks that are taken one after another, in a shop of 32 buyers
-// with two clients. Its subtests are STORE.
+// with two clients. The Multi waits with empty hands on every store, which shows where
+// [driver.Traits].CostlyWrites is right. Its subtests are STORE.
 func TestShopOnEveryStore(t *testing.T) {
 	if *installed == "" {
 		t.Skip("make bench-shop runs it")
@@ -183,6 +184,13 @@ type requestCounts struct{ acquires, queued, grants atomic.Int64 }
 type counted struct {
 	driver.Backend
 	*requestCounts
+}
+
+// Traits implements driver.Backend.
+func (b counted) Traits() driver.Traits {
+	traits := b.Backend.Traits()
+	traits.CostlyWrites = false
+	return traits
 }
 
 // Acquire implements driver.Backend.

@@ -4,7 +4,7 @@ import { Cancellation } from "./cancellation.js";
 import { stopwatch } from "./clock.js";
 import { LockHeldError } from "./errors.js";
 import type { RenewedLease } from "./lease.js";
-import { BRIEF, type Lobby, nextStep, patience, type Round, Visit } from "./multi-wait.js";
+import { BRIEF, hasCostlyWrites, type Lobby, nextStep, patience, type Round, Visit } from "./multi-wait.js";
 import { acquireAll, type Leases } from "./multi.js";
 import { sharers } from "./protocol.js";
 import type { Reporter } from "./reporter.js";
@@ -56,7 +56,11 @@ export class Rounds {
 
   /** Passes the lobby, waits with empty hands, and then takes any remaining locks in order. */
   async acquire(): Promise<Leases> {
-    const { lobby, reporter, signals, waitMs } = this.call;
+    const { server, lobby, reporter, signals, waitMs } = this.call;
+    if (hasCostlyWrites(server.storeName)) {
+      return await acquireAll(this.parts.map((part) => (elapsedMs) => part.take(elapsedMs, "reported")), waitMs);
+    }
+
     const visit = new Visit(this.parts.filter(({ exclusive }) => exclusive).map(({ key }) => key));
     lobby.enter(visit);
     try {

@@ -13,6 +13,11 @@ export function patience(limitMs: number): number {
   return Math.min(limitMs / 2, LONGEST_PATIENCE);
 }
 
+/** Reports whether a multi takes its keys in order from the start, because the store's writes are too costly for rounds. */
+export function hasCostlyWrites(storeName: string): boolean {
+  return /^(the store )?(kubernetes|s3)(:|$)/.test(storeName);
+}
+
 /** A round of concurrent tries that did not get all keys. */
 export interface Round {
   keys: number;

@@ -7,13 +7,17 @@ import { URL } from "node:url";
 
 import { LockHeldError, MemoryClient, PawlError } from "pawlock";
 
-import { Lobby, nextStep, patience, Visit } from "./internals.mjs";
+import { hasCostlyWrites, Lobby, nextStep, patience, storeName, Visit } from "./internals.mjs";
 import { stage, times } from "./stage.mjs";
 
 const cases = JSON.parse(readFileSync(new URL("../../testdata/multi-wait.json", import.meta.url), "utf8"));
 
 test("the patience is half of the limit, and has a limit itself", () => {
   for (const { limitMs, patienceMs } of cases.patience) assert.equal(patience(limitMs ?? Infinity), patienceMs);
+});
+
+test("the stores whose writes are costly", () => {
+  for (const [url, costly] of Object.entries(cases.costlyWrites)) assert.equal(hasCostlyWrites(storeName(url)), costly, url);
 });
 
 for (const { name, round, action, limitMs } of cases.rounds) {

@@ -4,6 +4,7 @@ Go's internal/multiwait has the same rule, with its reasons, and clients/testdat
 cases for both.
 """
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
@@ -20,6 +21,11 @@ MOST_TURNS = 3  # After so many turns in a queue, it insists.
 def patience(limit: float) -> float:
     """Return for how long a multi with the given wait limit lets later callers overtake it."""
     return min(limit / 2, LONGEST_PATIENCE)
+
+
+def has_costly_writes(store_name: str) -> bool:
+    """Report whether a multi goes in order from the start, because rounds would cost too many writes."""
+    return re.match(r"(the store )?(kubernetes|s3)(:|$)", store_name) is not None
 
 
 @dataclass
