@@ -40,7 +40,7 @@ func TestPartsOfTheEncodedList(t *testing.T) {
 
 func TestViewersThatHangPassTheirTurnOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, began := &Handler{turns: make(chan struct{}, maxTurns)}, time.Now()
+		h, began := newLister(nil), time.Now()
 		s := &snapshot{claims: make([]claim, 1000)}
 		s.encode()
 		for range maxTurns {

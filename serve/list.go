@@ -8,29 +8,14 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"github.com/pawlock/pawl/serve/internal/claims"
 )
 
 // A view holds the locks that one user sees, sorted by key. It has one element for each key prefix:
 // the part of a snapshot whose keys have that prefix. The elements share their claims with the
 // original snapshots, without copying them.
 type view []*snapshot
-
-// view returns the locks whose keys begin with one of the prefixes. ready is false if the
-// background [scan] for one of them has not finished its first pass. The channel next is closed
-// when a newer snapshot is available.
-func (h *Handler) view(prefixes []string) (v view, next <-chan struct{}, ready bool) {
-	ready = true
-	for _, prefix := range prefixes {
-		s, newer := h.search(prefix)
-		if ready {
-			next, ready = newer, s != nil
-		}
-		if s != nil {
-			v = append(v, s.with(prefix))
-		}
-	}
-	return v, next, ready
-}
 
 func (v view) failed() *answer {
 	for _, s := range v {
@@ -91,13 +76,13 @@ func (h *Handler) list(w http.ResponseWriter, r *http.Request, u user) {
 		fail(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	ctx, cancel := context.WithTimeout(h.closed, scanTimeout+lookTimeout)
+	ctx, cancel := context.WithTimeout(h.closed, scanTimeout+claims.LookTimeout)
 	defer cancel()
-	v, next, ready := h.view(u.within(prefix))
+	v, next, ready := h.lister.view(u.within(prefix))
 	for !ready {
 		select {
 		case <-next:
-			v, next, ready = h.view(u.within(prefix))
+			v, next, ready = h.lister.view(u.within(prefix))
 		case <-ctx.Done():
 			send(w, h.storeFailed("list", "", context.DeadlineExceeded, unchanged))
 			return
@@ -110,7 +95,7 @@ func (h *Handler) list(w http.ResponseWriter, r *http.Request, u user) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	defer h.turn(v)()
+	defer h.lister.turn(v)()
 	write(w, v.json()...)
 }
 

@@ -7,22 +7,19 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl/driver"
+	"github.com/pawlock/pawl/serve/internal/claims"
 )
-
-// lookTimeout is the timeout for reads, for asking a holder to release a lock, and for forced
-// releases.
-const lookTimeout = 10 * time.Second
 
 const unchanged = "Try again"
 
 func (h *Handler) inspect(w http.ResponseWriter, r *http.Request, u user) {
-	ctx, cancel := context.WithTimeout(r.Context(), lookTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), claims.LookTimeout)
 	defer cancel()
 	key, err := parameter(r, "key")
 	var s driver.State
 	paused := make(chan shownPause, 1)
 	if err = cmp.Or(err, u.reach(key)); err == nil {
-		go func() { paused <- h.pauseOf(ctx, key) }()
+		go func() { paused <- h.health.pauseOf(ctx, key) }()
 		s, err = h.allHolders(ctx, key)
 	}
 	if err != nil {
@@ -67,9 +64,7 @@ func (h *Handler) allHolders(ctx context.Context, key string) (driver.State, err
 	if err != nil || !mayHaveMore {
 		return s, err
 	}
-	return request(ctx, h, lookTimeout, func(ctx context.Context) (driver.State, error) {
-		return h.backend.Inspect(ctx, key, driver.Query{Limit: maxClaims, AllowStale: true})
-	})
+	return h.sender.Inspect(ctx, key, driver.Query{Limit: maxClaims, AllowStale: true}, claims.LookTimeout)
 }
 
 func (h *Handler) store(w http.ResponseWriter, _ *http.Request, u user) {
@@ -95,19 +90,4 @@ func (h *Handler) store(w http.ResponseWriter, _ *http.Request, u user) {
 		h.traits.Name, h.traits.Fencing, h.traits.Fair, h.traits.Durable, u.name, u.role.String(),
 		time.Since(h.seen.since).Milliseconds(), lost, forced, prefixes, h.opts.StoreURL,
 	}})
-}
-
-// holder returns the first holder of key, or nil if the key is free. It is meant for keys that are
-// held exclusively.
-func (h *Handler) holder(ctx context.Context, key string, q driver.Query) (*driver.Holder, error) {
-	if err := driver.ValidateKey(key); err != nil {
-		return nil, err
-	}
-	s, err := request(ctx, h, lookTimeout, func(ctx context.Context) (driver.State, error) {
-		return h.backend.Inspect(ctx, key, q)
-	})
-	if err != nil || len(s.Holders) == 0 || !s.Holders[0].Held {
-		return nil, err
-	}
-	return &s.Holders[0], nil
 }

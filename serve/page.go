@@ -46,8 +46,18 @@ func (h *Handler) metrics(w http.ResponseWriter, r *http.Request, u user) {
 	// check's read, so that even the first scrape has a result to report. Skip it if the last check
 	// succeeded: if the store later rejected only writes, successful reads would keep reporting it as
 	// up.
-	if !h.ready.ok.Load() {
-		h.storeAnswers()
+	if !h.health.wasReady() {
+		h.health.storeAnswers()
 	}
 	h.opts.Metrics.ServeHTTP(w, r)
+}
+
+// probe serves /healthz and /readyz. It accepts any Host header, because load balancers connect by
+// IP address.
+func (h *Handler) probe(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == "/readyz" && !h.health.storeAnswers() {
+		fail(w, http.StatusServiceUnavailable, "the store does not respond: see this server's log")
+		return
+	}
+	send(w, answer{http.StatusOK, struct{}{}})
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"net/http"
 
 	"github.com/pawlock/pawl/driver"
@@ -80,10 +81,17 @@ func unreadable(err error) answer {
 	return failure(statusOf(err), err.Error())
 }
 
+// An explainer turns the errors of a store into responses, and logs them.
+type explainer struct {
+	store   string // the store's name
+	log     *slog.Logger
+	explain func(error) string // Options.Explain
+}
+
 // storeFailed converts err to an error response. The last argument is advice for the caller, which
 // is added if the operation's outcome is unknown. The response omits the text of a store error,
 // which may contain addresses and user names. That text goes to the log, and to Options.Explain.
-func (h *Handler) storeFailed(op, key string, err error, unknown string) answer {
+func (e *explainer) storeFailed(op, key string, err error, unknown string) answer {
 	what := op
 	if key != "" {
 		what = fmt.Sprintf("%s %q", op, key)
@@ -95,14 +103,14 @@ func (h *Handler) storeFailed(op, key string, err error, unknown string) answer 
 	case errors.Is(err, errNotYours):
 		return failure(http.StatusForbidden, what+": "+err.Error())
 	case errors.Is(err, driver.ErrUnsupported):
-		return failure(http.StatusNotImplemented, fmt.Sprintf("%s: the store %s does not support that%s", what, h.traits.Name, h.cause(err)))
+		return failure(http.StatusNotImplemented, fmt.Sprintf("%s: the store %s does not support that%s", what, e.store, e.cause(err)))
 	case errors.Is(err, attempts.ErrNoTurn):
 		// The limit on concurrent attempts rejected the request before it reached the store. Don't
 		// log that: if the store is failing, the attempts that did reach it are logged.
-		return notDone(http.StatusServiceUnavailable, fmt.Sprintf("%s: this server has more acquires in flight than the store %s can handle in time", what, h.traits.Name))
+		return notDone(http.StatusServiceUnavailable, fmt.Sprintf("%s: this server has more acquires in flight than the store %s can handle in time", what, e.store))
 	}
-	h.opts.Log.Warn("the store has failed", "op", op, "key", key, "store", h.traits.Name, "error", err)
-	store, cause := what+": the store "+h.traits.Name, h.cause(err)
+	e.log.Warn("the store has failed", "op", op, "key", key, "store", e.store, "error", err)
+	store, cause := what+": the store "+e.store, e.cause(err)
 
 	failed := func(status int, text string) answer {
 		p := problem{Code: codeFailed, Error: text + ". " + unknown, Summary: text}
@@ -151,9 +159,9 @@ func (e refusedRetry) Unwrap() error { return e.error }
 
 // cause returns the text of Options.Explain for err, in parentheses, or "" if that option is not
 // set.
-func (h *Handler) cause(err error) string {
-	if h.opts.Explain == nil {
+func (e *explainer) cause(err error) string {
+	if e.explain == nil {
 		return ""
 	}
-	return " (" + h.opts.Explain(err) + ")"
+	return " (" + e.explain(err) + ")"
 }

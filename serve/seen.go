@@ -12,6 +12,8 @@ import (
 // seen remembers the most recent losses and forced releases that this server has observed.
 type seen struct {
 	since  time.Time
+	onLost func(key, reason string) // Observer.Lost
+
 	mu     sync.Mutex
 	events []event
 	ended  recent.Map[string, bool] // the public names (see nameOf) of the claims that are known to be released or lost
@@ -38,6 +40,19 @@ func (s *seen) end(name string) bool {
 	known, _ := s.ended.Get(name)
 	s.ended.Set(name, true)
 	return !known
+}
+
+// noteLoss reports the loss e to the dashboard and the observer. It does nothing, and returns
+// false, if the claim was already known to have ended.
+func (s *seen) noteLoss(e event) bool {
+	if !s.end(e.Holder) {
+		return false
+	}
+	s.add(e)
+	if s.onLost != nil {
+		s.onLost(e.Key, e.Reason)
+	}
+	return true
 }
 
 func (s *seen) add(e event) {

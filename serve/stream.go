@@ -33,7 +33,7 @@ func (v view) event(changed bool) [][]byte {
 // sendEvent sends the event for v, and reports whether the write succeeded.
 func (h *Handler) sendEvent(w http.ResponseWriter, v view, changed bool) bool {
 	if changed {
-		defer h.turn(v)()
+		defer h.lister.turn(v)()
 	}
 	return write(w, v.event(changed)...)
 }
@@ -63,7 +63,7 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request, u user) {
 	prefixes, first := u.within(prefix), true
 	var last view
 	for {
-		v, next, ready := h.view(prefixes)
+		v, next, ready := h.lister.view(prefixes)
 		if ready && (len(v) == 0 || !slices.EqualFunc(v, last, func(s, old *snapshot) bool { return s.at.Equal(old.at) })) {
 			if !first && !h.stillSees(r, prefix, prefixes) {
 				return

@@ -148,7 +148,7 @@ func (h *Handler) lock(ctx context.Context, u user, key string, info lockInfo) a
 // the request is treated as a force-unlock. A force-unlock without an ID applies to whoever holds
 // the lock.
 func (h *Handler) unlock(ctx context.Context, u user, key string, info lockInfo) answer {
-	holder, err := h.holder(ctx, key, driver.Query{Limit: 1})
+	holder, err := h.sender.Holder(ctx, key, driver.Query{Limit: 1})
 	switch {
 	case err != nil:
 		return h.storeFailed("unlock", key, err, "Try again")

@@ -1,4 +1,4 @@
-package serve
+package claims
 
 import (
 	"context"
