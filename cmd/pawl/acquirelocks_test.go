@@ -35,7 +35,9 @@ func TestWhatAWaitInVainPrints(t *testing.T) {
 				t.Fatal(err)
 			}
 			var said strings.Builder
-			_, err := (&program{err: &said, quiet: test.quiet}).acquire(s, request{Request: waiting.Request{Keys: []string{"a", "c"}, Wait: test.wait}, conflict: test.code}, nil)
+			p := newProgram(nil, &said)
+			p.printer.Quiet = test.quiet
+			_, err := p.acquire(s, request{Request: waiting.Request{Keys: []string{"a", "c"}, Wait: test.wait}, conflict: test.code}, nil)
 			if f := asFailure(err); f.code != test.code || !regexp.MustCompile("(?s)^"+test.want+"$").MatchString(said.String()+f.text) {
 				t.Errorf("got %d and %q, want %+v", f.code, said.String()+f.text, test)
 			}

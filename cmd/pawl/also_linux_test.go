@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"regexp"
 	"strings"
 	"testing"
@@ -20,7 +19,7 @@ func alsoFlags(n int, name string) (flags []string) {
 func TestTheMostLocksFitIntoTheEnvironment(t *testing.T) {
 	t.Parallel()
 	_, url := startRedis(t)
-	s, err := (&program{urls: []string{url}, err: io.Discard}).openStore()
+	s, err := choiceOf(url).openStore()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +63,7 @@ func TestTheSizesOfALockAreUpperBounds(t *testing.T) {
 	}
 	const key = "<ü /\"&\">"
 	for _, url := range []string{fileURL(t), "redlock://" + strings.Join(servers, ",") + "?quarantine=off", etcdURL(t), zooKeeperURL(t)} {
-		s, err := (&program{urls: []string{url}, err: io.Discard}).openStore()
+		s, err := choiceOf(url).openStore()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawlock/pawl"
-	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/handle"
 )
@@ -34,12 +33,12 @@ the enclosing pawl run, or else the one in PAWL_HANDLE.`,
 				return err
 			}
 			defer s.Close()
-			first, err := p.checkAll(s, hs)
+			first, err := checkAll(s, hs)
 			if err != nil {
 				return err
 			}
 			if asJSON {
-				return p.printJSON(renewalOf(hs[0], first.TTL, first.Left))
+				return printJSON(p.printer, renewalOf(hs[0], first.TTL, first.Left))
 			}
 			return nil
 		},
@@ -51,7 +50,7 @@ the enclosing pawl run, or else the one in PAWL_HANDLE.`,
 
 func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, error) {
 	if f.text != "" || f.file != "" {
-		return p.withHandle(f, key, p.readStore)
+		return p.withHandle(f, key, p.stores.readStore)
 	}
 	// Prefer the lock of the enclosing pawl run. PAWL_HANDLE may be older than that run, or belong to
 	// another lock.
@@ -72,22 +71,17 @@ func (p *program) withHandleOrEnv(f *handleFlags, key string) (handles, *store, 
 		one, other = outerLock{Holder: holder, Fence: token, Backend: os.Getenv("PAWL_BACKEND")}, true
 	}
 	if !other {
-		return p.withHandle(f, key, p.readStore)
+		return p.withHandle(f, key, p.stores.readStore)
 	}
-	// The enclosing pawl run may use a different store than the one in PAWL_URL or the configuration,
-	// so switch to the run's store unless --url is given. If the two stores are the same, keep the
-	// configured URL, because the URL that the run exports has no password.
 	backend := one.Backend
-	if url, ok := open.Stored(backend); ok && !p.wasTyped("url") && storeName(p.urls) != url {
-		p.useStoreOfLock(url)
-	}
-	s, err := p.readStore()
+	p.stores.followEnclosingRun(backend)
+	s, err := p.stores.readStore()
 	return handles{{URL: backend, Key: key, ID: one.Holder, Grant: one.Fence, Token: one.Fence}}, s, err
 }
 
 // checkAll returns a failure unless all of hs hold their locks. Otherwise it returns the holder whose
 // lease expires first.
-func (p *program) checkAll(s *store, hs handles) (pawl.Holder, error) {
+func checkAll(s *store, hs handles) (pawl.Holder, error) {
 	holders := make([]pawl.Holder, len(hs))
 	read := make([]time.Time, len(hs))
 	left := func(i int) time.Duration { return holders[i].Left - time.Since(read[i]) }
@@ -104,7 +98,7 @@ func (p *program) checkAll(s *store, hs handles) (pawl.Holder, error) {
 			read[i] = time.Now()
 			return err
 		})
-		if err := p.firstFailure(s, hs, "not held", errs); err != nil {
+		if err := firstFailure(s, hs, "not held", errs); err != nil {
 			return pawl.Holder{}, err
 		}
 	}

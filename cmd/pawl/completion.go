@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"embed"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -29,7 +28,7 @@ func (p *program) completionCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = p.out.Write(text)
+			_, err = p.printer.Out.Write(text)
 			return err
 		}
 	}
@@ -37,7 +36,7 @@ func (p *program) completionCommand() *cobra.Command {
 		"bash":       script("bash"),
 		"zsh":        script("zsh"),
 		"fish":       script("fish"),
-		"powershell": func(root *cobra.Command) error { return root.GenPowerShellCompletionWithDesc(p.out) },
+		"powershell": func(root *cobra.Command) error { return root.GenPowerShellCompletionWithDesc(p.printer.Out) },
 	}
 	names := []string{"bash", "zsh", "fish", "powershell"}
 	return &cobra.Command{
@@ -72,16 +71,11 @@ func (p *program) completeLock(cmd *cobra.Command, args []string, begun string) 
 
 // lockNames returns the names of the held locks that start with the text typed so far.
 func (p *program) lockNames(cmd *cobra.Command, begun string) ([]string, cobra.ShellCompDirective) {
-	quiet := *p
-	quiet.quiet, quiet.err = true, io.Discard
 	found := make(chan []string, 1)
 	go func() {
 		var names []string
 		defer func() { found <- names }()
-		if quiet.settleQuietly(cmd) != nil {
-			return
-		}
-		s, err := quiet.readStore()
+		s, err := p.stores.readForCompletion(cmd)
 		if err != nil {
 			return
 		}
@@ -115,7 +109,7 @@ func (p *program) completeRun(cmd *cobra.Command, args []string, begun string) (
 	words := p.typed(args[1:], &begun)
 	if flags.ArgsLenAtDash() < 0 {
 		if err := flags.Parse(words); err != nil {
-			return p.completeValue(cmd, words, begun)
+			return completeValue(cmd, words, begun)
 		}
 		words = flags.Args()
 		if len(words) == 0 && flags.ArgsLenAtDash() < 0 && strings.HasPrefix(begun, "-") {
@@ -152,7 +146,7 @@ func (p *program) typed(words []string, begun *string) []string {
 }
 
 // completeValue completes the value of a flag that follows LOCK. That flag is the last of words.
-func (p *program) completeValue(cmd *cobra.Command, words []string, begun string) ([]string, cobra.ShellCompDirective) {
+func completeValue(cmd *cobra.Command, words []string, begun string) ([]string, cobra.ShellCompDirective) {
 	if len(words) > 0 {
 		name := strings.TrimLeft(words[len(words)-1], "-")
 		flag := cmd.Flags().Lookup(name)

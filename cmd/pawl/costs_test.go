@@ -211,7 +211,7 @@ func tappedPawl() {
 // keeps its client open until its input ends.
 func idleClient() {
 	net.DefaultResolver = testserver.TapResolver()
-	store, err := (&program{err: io.Discard, urls: os.Args[1:2]}).openStore()
+	store, err := choiceOf(os.Args[1]).openStore()
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/console"
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
@@ -52,7 +53,7 @@ ignores paused holders, which no store can prevent, and clock steps, which you c
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("explain") {
-				return p.explain(explain)
+				return explainCheck(p.printer, explain)
 			}
 			for _, promise := range require {
 				if !slices.Contains(promises, promise) {
@@ -62,7 +63,7 @@ ignores paused holders, which no store can prevent, and clock steps, which you c
 			if o.TTL <= 0 {
 				return usage("--ttl 0: every lock needs a positive TTL, such as 30s")
 			}
-			if err := p.requireChosenStore(cmd); err != nil {
+			if err := p.stores.requireChosenStore(cmd); err != nil {
 				return err
 			}
 			report, err := p.examine(o)
@@ -70,11 +71,11 @@ ignores paused holders, which no store can prevent, and clock steps, which you c
 				return err
 			}
 			switch {
-			case p.quiet:
+			case p.printer.Quiet:
 			case asJSON:
-				err = p.printJSON(report)
+				err = printJSON(p.printer, report)
 			default:
-				err = p.printReport(report)
+				err = printReport(p.printer, report)
 			}
 			if err != nil {
 				return err
@@ -94,13 +95,13 @@ ignores paused holders, which no store can prevent, and clock steps, which you c
 
 // examine runs the doctor's checks on the selected store.
 func (p *program) examine(o doctor.Options) (*doctor.Report, error) {
-	target, err := p.target()
+	target, err := p.stores.target()
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), examination)
 	defer cancel()
-	o.StoreFlags = p.storeFlags()
+	o.StoreFlags = p.stores.storeFlags()
 	report, err := open.Examine(ctx, target, o)
 	if err != nil {
 		err = whyUnreachable(target, err)
@@ -149,7 +150,7 @@ func diagnosis(r *doctor.Report, require []string) error {
 	return nil
 }
 
-func (p *program) printReport(r *doctor.Report) error {
+func printReport(p *console.Printer, r *doctor.Report) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s\n\n", r.Store, plain.Text(r.Kind))
 	const indent = 30
@@ -157,9 +158,9 @@ func (p *program) printReport(r *doctor.Report) error {
 		status := fmt.Sprintf("%-8s", f.Status)
 		switch f.Status {
 		case doctor.Fail:
-			status = p.paint(p.out, alarm, status)
+			status = p.Paint(p.Out, alarm, status)
 		case doctor.Warn:
-			status = p.paint(p.out, bold, status)
+			status = p.Paint(p.Out, bold, status)
 		}
 		what := plain.Text(f.What)
 		if where := r.Where(f); where != "" {
@@ -194,18 +195,18 @@ func (p *program) printReport(r *doctor.Report) error {
 	for i, why := range reasons {
 		fmt.Fprintf(&b, "[%d] %s\n", i+1, plain.Text(why))
 	}
-	_, err := fmt.Fprint(p.out, b.String())
+	_, err := fmt.Fprint(p.Out, b.String())
 	return stdoutFailure(err)
 }
 
-// explain prints the description of the check id, for --explain.
-func (p *program) explain(id string) error {
+// explainCheck prints the description of the check id, for --explain.
+func explainCheck(p *console.Printer, id string) error {
 	c, ok := open.Explain(id)
 	if !ok {
 		ids := checkIDs()
 		return usage("--explain %s: no check has that ID%s. The IDs are %s", plain.Quote(id), plain.Suggestion(strings.ToUpper(id), ids), strings.Join(ids, ", "))
 	}
-	_, err := fmt.Fprintf(p.out, "%s: %s\n%s\n", c.ID, c.What, c.Text)
+	_, err := fmt.Fprintf(p.Out, "%s: %s\n%s\n", c.ID, c.What, c.Text)
 	return stdoutFailure(err)
 }
 

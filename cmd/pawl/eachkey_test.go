@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/console"
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/backendtest"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
@@ -19,7 +20,7 @@ import (
 const distantRoundTrip = 90 * time.Millisecond
 
 // holdMany returns n leases on a distant store with 8 connections.
-func holdMany(t *testing.T, n int, ttl time.Duration) (*program, *leases, *backendtest.Pooled) {
+func holdMany(t *testing.T, n int, ttl time.Duration) (*leases, *backendtest.Pooled) {
 	t.Helper()
 	b := backendtest.NewPooled(memory.New(nil), distantRoundTrip)
 	s := &store{Backend: b, name: "mem://", target: new(storeurl.URL)}
@@ -39,23 +40,23 @@ func holdMany(t *testing.T, n int, ttl time.Duration) (*program, *leases, *backe
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &program{out: io.Discard, err: io.Discard}, &leases{all, s, ttl}, b
+	return &leases{all, s, ttl}, b
 }
 
 func TestTheKeysOfAHandleShareRoundTrips(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, ls, _ := holdMany(t, 8, time.Hour)
+		ls, _ := holdMany(t, 8, time.Hour)
 		var hs handles
 		for _, step := range []struct {
 			name  string
 			trips time.Duration
 			do    func() error
 		}{
-			{"acquire", 1, func() (err error) { hs, _, err = p.detach(ls); return err }},
-			{"check", 1, func() error { _, err := p.checkAll(ls.store, hs); return err }},
-			{"renew", 1, func() error { _, err := p.resume(ls.store, nil, hs, "not renewed"); return err }},
-			{"release", 2, func() error { return p.release(ls.store, hs) }},
-			{"release --if-held", 2, func() error { return p.releaseIfHeld(ls.store, hs) }},
+			{"acquire", 1, func() (err error) { hs, _, err = detachAll(ls); return err }},
+			{"check", 1, func() error { _, err := checkAll(ls.store, hs); return err }},
+			{"renew", 1, func() error { _, err := resumeAll(ls.store, nil, hs, "not renewed"); return err }},
+			{"release", 2, func() error { return releaseAll(ls.store, hs) }},
+			{"release --if-held", 2, func() error { return releaseIfHeld(&console.Printer{Err: io.Discard}, ls.store, hs) }},
 		} {
 			began := time.Now()
 			if err := step.do(); err != nil || time.Since(began) != step.trips*distantRoundTrip {
@@ -67,11 +68,11 @@ func TestTheKeysOfAHandleShareRoundTrips(t *testing.T) {
 
 func TestAcquireFailsIfALockExpiresWhileTheOthersAreDetached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, ls, b := holdMany(t, 8, 6*time.Second)
+		ls, b := holdMany(t, 8, 6*time.Second)
 		b.Before = backendtest.Sleep(900*time.Millisecond, backendtest.Renew)
 		ls.store.Backend = oneAtATime{b}
 
-		_, _, err := p.detach(ls)
+		_, _, err := detachAll(ls)
 		if err == nil || asFailure(err).code != exitLost || !strings.Contains(asFailure(err).text, "use a longer --ttl") {
 			t.Errorf("got %v, want exit 79 and advice", err)
 		}
@@ -94,8 +95,8 @@ func (b oneAtATime) Traits() driver.Traits {
 
 func TestCheckFailsIfALockExpiresWhileTheOthersAreRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, ls, b := holdMany(t, 8, 6*time.Second)
-		hs, _, err := p.detach(ls)
+		ls, b := holdMany(t, 8, 6*time.Second)
+		hs, _, err := detachAll(ls)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -109,7 +110,7 @@ func TestCheckFailsIfALockExpiresWhileTheOthersAreRead(t *testing.T) {
 		b.Before = backendtest.Sleep(time.Second, backendtest.Inspect)
 		ls.store.Backend = oneAtATime{b}
 
-		if _, err := p.checkAll(ls.store, hs); err == nil || asFailure(err).code != exitLost {
+		if _, err := checkAll(ls.store, hs); err == nil || asFailure(err).code != exitLost {
 			t.Errorf("got %v, want exit 79", err)
 		}
 	})
@@ -117,8 +118,8 @@ func TestCheckFailsIfALockExpiresWhileTheOthersAreRead(t *testing.T) {
 
 func TestAnOutageCostsOneTimeoutForAllKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, ls, b := holdMany(t, 200, time.Hour)
-		hs, _, err := p.detach(ls)
+		ls, b := holdMany(t, 200, time.Hour)
+		hs, _, err := detachAll(ls)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -128,7 +129,7 @@ func TestAnOutageCostsOneTimeoutForAllKeys(t *testing.T) {
 		}
 
 		began := time.Now()
-		if err := p.release(ls.store, hs); err == nil || asFailure(err).code != exitUnreachable || time.Since(began) != 6*time.Second {
+		if err := releaseAll(ls.store, hs); err == nil || asFailure(err).code != exitUnreachable || time.Since(began) != 6*time.Second {
 			t.Errorf("got %v after %v, want exit 69 after 6s", err, time.Since(began))
 		}
 	})

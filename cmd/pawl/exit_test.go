@@ -54,7 +54,7 @@ func TestErrorsOfAStoreHaveTheirCode(t *testing.T) {
 // command's exit code.
 func TestPanicIsAnInternalError(t *testing.T) {
 	var text strings.Builder
-	p := &program{out: panicWriter{}, err: &text}
+	p := newProgram(panicWriter{}, &text)
 	if got := p.execute([]string{"version"}); got != exitInternal {
 		t.Errorf("got exit code %d, want %d", got, exitInternal)
 	}
@@ -65,7 +65,7 @@ func TestPanicIsAnInternalError(t *testing.T) {
 
 func TestAnInternalErrorFollowsTheLogFormat(t *testing.T) {
 	var text strings.Builder
-	p := &program{out: panicWriter{}, err: &text}
+	p := newProgram(panicWriter{}, &text)
 	p.execute([]string{"version", "--log-format", "json"})
 
 	var line struct{ Message string }
@@ -86,7 +86,7 @@ func TestOutputThatCannotBeWrittenIsAFailure(t *testing.T) {
 		{syscall.ENOSPC, exitInternal},
 		{syscall.EPIPE, exitOK},
 	} {
-		p := &program{out: failingWriter{test.err}, err: io.Discard}
+		p := newProgram(failingWriter{test.err}, io.Discard)
 		if got := p.execute([]string{"version", "--json"}); got != test.want {
 			t.Errorf("%v: got exit code %d, want %d", test.err, got, test.want)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/console"
 	"github.com/pawlock/pawl/cmd/pawl/internal/lab"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
@@ -52,11 +53,11 @@ func (p *program) labListCommand() *cobra.Command {
 		Args:    usageArgs(cobra.NoArgs),
 		RunE: func(*cobra.Command, []string) error {
 			if asJSON {
-				return p.printJSON(struct {
+				return printJSON(p.printer, struct {
 					Scenarios []lab.Scenario `json:"scenarios"`
 				}{lab.Scenarios()})
 			}
-			w := tabwriter.NewWriter(p.out, 0, 0, 2, ' ', 0)
+			w := tabwriter.NewWriter(p.printer.Out, 0, 0, 2, ' ', 0)
 			for _, s := range lab.Scenarios() {
 				fmt.Fprintf(w, "%s\t%s\t%s\n", s.Name, s.Store, s.Title)
 			}
@@ -88,7 +89,7 @@ installed, pawl skips that scenario and exits with 1.`,
   pawl lab run all --html lab.html`,
 		Args:      usageArgs(cobra.ExactArgs(1)),
 		ValidArgs: scenarioNames(),
-		RunE:      func(_ *cobra.Command, args []string) error { return p.labRun(&f, args[0]) },
+		RunE:      func(_ *cobra.Command, args []string) error { return labRun(p.printer, &f, args[0]) },
 	}
 	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print JSON")
 	cmd.Flags().StringVar((*string)(&f.page), "html", "", "also write an HTML timeline to `file`")
@@ -104,7 +105,7 @@ func scenarioNames() []string {
 	return names
 }
 
-func (p *program) labRun(f *labFlags, name string) error {
+func labRun(p *console.Printer, f *labFlags, name string) error {
 	scenarios := lab.Scenarios()
 	if name != "all" {
 		s, ok := lab.Find(name)
@@ -143,9 +144,9 @@ func (p *program) labRun(f *labFlags, name string) error {
 				return
 			}
 			reports = append(reports, r)
-			if unshown = p.showScenario(f, reports); unshown == nil && f.keep {
-				unshown = p.showScenarios(f, reports)
-				p.note("the servers keep running until Ctrl-C: %s", strings.Join(r.Servers, ", "))
+			if unshown = showScenario(p, f, reports); unshown == nil && f.keep {
+				unshown = showScenarios(p, f, reports)
+				p.Note("the servers keep running until Ctrl-C: %s", strings.Join(r.Servers, ", "))
 				<-ctx.Done()
 			}
 		}})
@@ -158,7 +159,7 @@ func (p *program) labRun(f *labFlags, name string) error {
 		}
 	}
 	if !f.keep {
-		if err := p.showScenarios(f, reports); err != nil {
+		if err := showScenarios(p, f, reports); err != nil {
 			return err
 		}
 	}
@@ -166,18 +167,18 @@ func (p *program) labRun(f *labFlags, name string) error {
 }
 
 // showScenario prints the last of reports as text, unless --json is set.
-func (p *program) showScenario(f *labFlags, reports []lab.Report) error {
+func showScenario(p *console.Printer, f *labFlags, reports []lab.Report) error {
 	if f.asJSON {
 		return nil
 	}
 	if len(reports) > 1 {
-		fmt.Fprintln(p.out)
+		fmt.Fprintln(p.Out)
 	}
-	return stdoutFailure(reports[len(reports)-1].Text(p.out, func(s string) string { return p.paint(p.out, bold, s) }))
+	return stdoutFailure(reports[len(reports)-1].Text(p.Out, func(s string) string { return p.Paint(p.Out, bold, s) }))
 }
 
 // showScenarios writes the output that covers all reports: the HTML page and the JSON, if requested.
-func (p *program) showScenarios(f *labFlags, reports []lab.Report) error {
+func showScenarios(p *console.Printer, f *labFlags, reports []lab.Report) error {
 	if f.page != "" {
 		var b bytes.Buffer
 		if err := lab.Page(&b, reports); err != nil {
@@ -188,7 +189,7 @@ func (p *program) showScenarios(f *labFlags, reports []lab.Report) error {
 		}
 	}
 	if f.asJSON {
-		return p.printJSON(labResult{reports})
+		return printJSON(p, labResult{reports})
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/console"
 	"github.com/pawlock/pawl/cmd/pawl/internal/listing"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
@@ -38,7 +39,7 @@ be read are reported on standard error. With --waiting or --sort waiters, it als
 			if len(args) > 0 {
 				prefix = args[0]
 			}
-			s, err := p.readStore()
+			s, err := p.stores.readStore()
 			if err != nil {
 				return err
 			}
@@ -46,19 +47,19 @@ be read are reported on standard error. With --waiting or --sort waiters, it als
 			q := listing.Query{Prefix: prefix, Order: order, Limit: limit, Waiting: waiting, Whole: cmd.Flags().Changed("sort")}
 			var result listing.Result
 			if asJSON {
-				result, err = p.survey(s).Collect(q)
+				result, err = newSurvey(p.printer, s).Collect(q)
 			} else {
-				err = p.survey(s).List(q)
+				err = newSurvey(p.printer, s).List(q)
 			}
 			if err != nil {
-				return p.surveyed(s, err)
+				return surveyed(s, err)
 			}
 
-			result.Paused = p.notePause(s, "")
+			result.Paused = notePause(p.printer, s, "")
 			if !asJSON {
 				return nil
 			}
-			return p.printJSON(result)
+			return printJSON(p.printer, result)
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
@@ -68,17 +69,17 @@ be read are reported on standard error. With --waiting or --sort waiters, it als
 	return cmd
 }
 
-func (p *program) survey(s *store) listing.Survey {
+func newSurvey(p *console.Printer, s *store) listing.Survey {
 	return listing.Survey{
-		Backend: s.Backend, Name: s.name, Out: p.out, Style: p.style(), Say: p.say, Note: p.note,
+		Backend: s.Backend, Name: s.name, Out: p.Out, Style: p.Style, Say: p.Say, Note: p.Note,
 		LockName: func(stored string) string { return open.LockName(s.target, stored) },
 	}
 }
 
 // surveyed converts an error from a [listing.Survey] into a failure with the right exit code.
-func (p *program) surveyed(s *store, err error) error {
+func surveyed(s *store, err error) error {
 	if of, ok := errors.AsType[listing.StoreError](err); ok {
-		return p.inspectFailure(s, of.Err)
+		return inspectFailure(s, of.Err)
 	}
 	return stdoutFailure(err)
 }

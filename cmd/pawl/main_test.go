@@ -17,7 +17,6 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/pawlock/pawl/cmd/pawl/internal/password"
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
@@ -29,10 +28,14 @@ func TestMain(m *testing.M) {
 	os.Setenv("GORACE", quickEnd)
 	testscript.Main(tests{m}, map[string]func(){
 		"pawl": func() { // long timeouts, so that completion and the like work on a busy machine
-			(&program{out: os.Stdout, err: os.Stderr, completionTime: hung, password: password.Source{Timeout: hung}, outputTime: hung}).main()
+			p := newProgram(os.Stdout, os.Stderr)
+			p.completionTime, p.outputTime, p.stores.password.Timeout = hung, hung, hung
+			p.main()
 		},
 		"impatient-pawl": func() {
-			os.Exit((&program{out: os.Stdout, err: os.Stderr, password: password.Source{Timeout: time.Millisecond}}).execute(os.Args[1:]))
+			p := newProgram(os.Stdout, os.Stderr)
+			p.stores.password.Timeout = time.Millisecond
+			os.Exit(p.execute(os.Args[1:]))
 		},
 		"tapped-pawl": tappedPawl,
 		"idle-client": idleClient,

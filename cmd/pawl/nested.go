@@ -46,7 +46,7 @@ func innermost(key string) (outerLock, bool) {
 // refuseDeadlock returns a failure if an enclosing pawl run holds one of keys. That run waits for this
 // process, so waiting for its lock would deadlock. PAWL_LOCKS may still list a lock that is no longer
 // held, so refuseDeadlock first confirms with the store that the holder exists.
-func (p *program) refuseDeadlock(s *store, keys []string) error {
+func refuseDeadlock(s *store, keys []string) error {
 	for _, key := range keys {
 		for _, outer := range outerLocks() {
 			if outer.Lock != key {

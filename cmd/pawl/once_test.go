@@ -16,8 +16,8 @@ import (
 
 func TestAStopSignalThatArrivesWithTheGrantLeavesTheJobDue(t *testing.T) {
 	url := fileURL(t)
-	p := &program{out: io.Discard, err: io.Discard, urls: []string{url}}
-	s, err := p.openStore()
+	p := newProgram(io.Discard, io.Discard)
+	s, err := choiceOf(url).openStore()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -90,7 +90,7 @@ func isHeld(t *testing.T, url, key string) bool {
 // shownBy returns the output of pawl show. It runs in this process, because tests poll it.
 func shownBy(url, key string) string {
 	var out strings.Builder
-	(&program{out: &out, err: io.Discard}).execute([]string{"show", "--url", url, "--", key})
+	newProgram(&out, io.Discard).execute([]string{"show", "--url", url, "--", key})
 	return out.String()
 }
 

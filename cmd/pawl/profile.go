@@ -1,40 +1,13 @@
 package main
 
 import (
-	"cmp"
 	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/redis"
 	"github.com/pawlock/pawl/storeurl"
 )
-
-// refuseOverriddenProfile fails if PAWL_URL or the per-user file has replaced the profile's store. Either
-// store may be the one in which the other clients hold the lock.
-func (p *program) refuseOverriddenProfile(target *storeurl.URL, from string) error {
-	profile := p.selectedProfile
-	// The Python and Node packages pass their argument in PAWL_URL, and may inherit a PAWL_PROFILE.
-	bothInEnvironment := from == "PAWL_URL" && p.profile == ""
-	if len(profile.URL) == 0 || p.wasTyped("url") || bothInEnvironment {
-		return nil
-	}
-	// pawl check may use the store of the enclosing run instead of the configured one.
-	meant, configured := joinedURL(profile.URL), joinedURL(p.values["url"].text)
-	if sameLocks(meant, target) || sameLocks(meant, configured) {
-		return nil
-	}
-	selector, advice := "--profile ", "unset PAWL_URL"
-	if p.profile == "" {
-		selector = "PAWL_PROFILE="
-	}
-	if from != "PAWL_URL" { // removing the file's url would move the user's other jobs to another store
-		advice = "add its url to that file, under [profile." + plain.Text(profile.Name) + "]"
-	}
-	return fail(exitConfig, "%s names %s, but %s%s names %s; to use the profile's store, %s, and to use the other one, pass it with --url",
-		from, target, selector, plain.Shell(profile.Name), cmp.Or(storeName(profile.URL), "a url that is invalid"), advice)
-}
 
 // sameLocks reports whether a and b differ at most in how a client connects. A nil URL names no locks.
 func sameLocks(a, b *storeurl.URL) bool {

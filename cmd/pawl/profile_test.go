@@ -1,7 +1,6 @@
 package main
 
 import (
-	"io"
 	"testing"
 
 	"github.com/pawlock/pawl/cmd/pawl/internal/config"
@@ -14,12 +13,13 @@ func profileConflict(t *testing.T, flag, mine, theirs string) string {
 	if storeName([]string{mine}) == "" || storeName([]string{theirs}) == "" {
 		t.Fatalf("got %s and %s, want two valid URLs", mine, theirs)
 	}
-	p := &program{
-		err: io.Discard, profile: flag, urls: []string{mine},
+	c := choiceOf(mine)
+	c.settings = &settings{
+		profile:         flag,
 		values:          map[config.Setting]value{"url": {[]string{mine}, "user.toml"}},
 		selectedProfile: config.Profile{Name: "prod", URL: []string{theirs}},
 	}
-	if _, err := p.target(); err != nil {
+	if _, err := c.target(); err != nil {
 		return err.Error()
 	}
 	return ""

@@ -26,7 +26,7 @@ func readEverything(t *testing.T, url string) {
 		"ls": 0, "show k": 0, "show -q k": exitNo, "check k": exitLost, "force-release k --id h --yes": exitBusy, "doctor --ttl 1h": 0,
 	} {
 		var out strings.Builder
-		if got := (&program{out: &out, err: &out}).execute(append(strings.Fields(line), "--url", url)); got != want {
+		if got := newProgram(&out, &out).execute(append(strings.Fields(line), "--url", url)); got != want {
 			t.Errorf("%s on %s: got %d, want %d: %s", line, url, got, want, &out)
 		}
 	}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"strings"
 	"sync"
 	"testing"
@@ -20,7 +19,7 @@ func TestACommandKeepsFewConnectionsToACluster(t *testing.T) {
 		if poolSize != "" {
 			url += "&pool_size=" + poolSize
 		}
-		s, err := (&program{err: io.Discard, urls: []string{url}}).openStore()
+		s, err := choiceOf(url).openStore()
 		if err != nil {
 			t.Fatal(err)
 		}

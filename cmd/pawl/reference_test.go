@@ -22,7 +22,7 @@ var update = flag.Bool("update", false, "write docs/reference/cli.md anew")
 //	go test ./cmd/pawl -run TestReference -update
 func TestReferenceIsWhatTheProgramSays(t *testing.T) {
 	const name = "../../docs/reference/cli.md"
-	want := reference((&program{out: io.Discard, err: io.Discard}).root())
+	want := reference(newProgram(io.Discard, io.Discard).root())
 	if *update {
 		if err := os.WriteFile(name, []byte(want), 0o666); err != nil {
 			t.Fatal(err)
@@ -147,5 +147,5 @@ func TestEveryHelpHasAnExample(t *testing.T) {
 			visit(c)
 		}
 	}
-	visit((&program{out: io.Discard, err: io.Discard}).root())
+	visit(newProgram(io.Discard, io.Discard).root())
 }

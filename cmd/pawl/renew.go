@@ -27,7 +27,7 @@ PAWL_TTL and the configured ttl apply only if they are longer than the original 
 		Args:              usageArgs(cobra.ExactArgs(1)),
 		ValidArgsFunction: p.completeLock,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			hs, s, err := p.withHandle(&f, args[0], p.openStore)
+			hs, s, err := p.withHandle(&f, args[0], p.stores.openStore)
 			if err != nil {
 				return err
 			}
@@ -35,7 +35,7 @@ PAWL_TTL and the configured ttl apply only if they are longer than the original 
 			for i := range hs {
 				// A configured TTL is a default for new locks. It must not shorten a lock whose holder
 				// relies on the --ttl of pawl acquire.
-				if !p.wasTyped("ttl") && ttl <= hs[i].TTL {
+				if !p.settings.wasTyped("ttl") && ttl <= hs[i].TTL {
 					continue
 				}
 				if err := driver.ValidateTTL("--ttl", ttl, s.Traits()); err != nil {
@@ -43,7 +43,7 @@ PAWL_TTL and the configured ttl apply only if they are longer than the original 
 				}
 				hs[i].TTL = ttl
 			}
-			leases, err := p.resume(s, nil, hs, "not renewed")
+			leases, err := resumeAll(s, nil, hs, "not renewed")
 			if err != nil || !asJSON {
 				return err
 			}
@@ -51,7 +51,7 @@ PAWL_TTL and the configured ttl apply only if they are longer than the original 
 			for _, l := range leases {
 				ends = min(ends, time.Until(l.Deadline()))
 			}
-			return p.printJSON(renewalOf(hs[0], hs[0].TTL, ends))
+			return printJSON(p.printer, renewalOf(hs[0], hs[0].TTL, ends))
 		},
 	}
 	f.add(cmd)

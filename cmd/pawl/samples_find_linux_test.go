@@ -43,7 +43,7 @@ func allSamples(t *testing.T) []sample {
 	return distinct
 }
 
-func sampleCommands() *cobra.Command { return (&program{out: io.Discard, err: io.Discard}).root() }
+func sampleCommands() *cobra.Command { return newProgram(io.Discard, io.Discard).root() }
 
 func helpSamples(cmd *cobra.Command) []sample {
 	// In the main help, a description follows each command without a #.

@@ -156,7 +156,7 @@ func findCase(s config.Setting, command string) (settingCase, bool) {
 }
 
 func TestSettingsAndCommandsAllHaveACase(t *testing.T) {
-	root := new(program).root()
+	root := newProgram(nil, nil).root()
 	for _, command := range commandNames(root) {
 		if commandScripts[command] == "" {
 			t.Errorf("got no script for pawl %s, want one in commandScripts", command)

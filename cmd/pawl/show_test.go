@@ -15,7 +15,7 @@ func expectOf(t *testing.T, url string) func(line string, code int, words ...str
 	return func(line string, code int, words ...string) {
 		t.Helper()
 		var out, messages strings.Builder
-		got := (&program{out: &out, err: &messages}).execute(append(strings.Fields(line), "--url", url))
+		got := newProgram(&out, &messages).execute(append(strings.Fields(line), "--url", url))
 		if code != exitOK {
 			out.WriteString(messages.String())
 		}

@@ -5,12 +5,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/console"
 	"github.com/pawlock/pawl/fence/fencesql"
 	"github.com/pawlock/pawl/sqlstore"
 )
 
 func (p *program) sqlCommand() *cobra.Command {
-	return p.printSQL(&cobra.Command{
+	return printSQL(p.printer, &cobra.Command{
 		Short: "Print the SQL schema for locks",
 		Long: `Print the SQL that creates the lock tables if they do not exist. The CLI and package sqlstore keep their locks
 there. For MariaDB, use mysql. For the table that fencing guards need, see pawl fence sql.`,
@@ -20,7 +21,7 @@ there. For MariaDB, use mysql. For the table that fencing guards need, see pawl 
 }
 
 func (p *program) fenceSQLCommand() *cobra.Command {
-	return p.printSQL(&cobra.Command{
+	return printSQL(p.printer, &cobra.Command{
 		Short: "Print the SQL schema for fencing guards",
 		Long: `Print the SQL that creates the pawl_fence table if it does not exist. Package fencesql stores the highest
 tokens there, as does any program that follows docs/internals/protocol.md. For MariaDB, use mysql.`,
@@ -29,7 +30,7 @@ tokens there, as does any program that follows docs/internals/protocol.md. For M
 }
 
 // printSQL makes cmd print the SQL migration for the database that --dialect names.
-func (p *program) printSQL(cmd *cobra.Command, migration func(fencesql.Dialect) string) *cobra.Command {
+func printSQL(p *console.Printer, cmd *cobra.Command, migration func(fencesql.Dialect) string) *cobra.Command {
 	var dialect string
 	cmd.Use = "sql --dialect postgres|mysql|sqlite"
 	cmd.Args = usageArgs(cobra.NoArgs)
@@ -41,7 +42,7 @@ func (p *program) printSQL(cmd *cobra.Command, migration func(fencesql.Dialect) 
 		if err != nil {
 			return usage("--dialect: %v", err)
 		}
-		_, err = fmt.Fprint(p.out, migration(d))
+		_, err = fmt.Fprint(p.Out, migration(d))
 		return stdoutFailure(err)
 	}
 	cmd.Flags().StringVar(&dialect, "dialect", "", "`kind` of database: postgres, mysql or sqlite")

@@ -89,7 +89,7 @@ func TestSuggestionsNameTheStoreWithoutSecrets(t *testing.T) {
 		"redis+sentinel://h/m?sentinel_password=MARKER": "redis+sentinel://h:26379/m/0",
 		"redis://:MARKER@h:port":                        "URL",
 	} {
-		p := program{urls: []string{raw}, profile: "prod", password: password.Source{Command: "echo MARKER"}}
+		p := storeChoice{urls: []string{raw}, settings: &settings{profile: "prod"}, password: password.Source{Command: "echo MARKER"}}
 		if got, want := p.suggest("show", "k"), "pawl show k --url "+want+" --profile prod"; got != want {
 			t.Errorf("%s: got %s, want %s", raw, got, want)
 		}

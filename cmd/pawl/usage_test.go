@@ -53,7 +53,7 @@ func TestWrongUsageGetsAPlainHint(t *testing.T) {
 			args[i] = strings.NewReplacer("LONG", long, "STATE", t.TempDir()+"/marks").Replace(args[i])
 		}
 		var said strings.Builder
-		code := (&program{out: &said, err: &said}).execute(args)
+		code := newProgram(&said, &said).execute(args)
 		if got := said.String(); code == 0 || !strings.Contains(got, want) || len(got) > 2500 || strings.Contains(got, "MARKER") {
 			t.Errorf("pawl %s: got exit code %d and %d bytes, %.1500q, want a short failure with %q", line, code, len(got), got, want)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pawlock/pawl/cmd/pawl/internal/console"
 	"github.com/pawlock/pawl/cmd/pawl/internal/doctor"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
@@ -61,22 +62,22 @@ failure may miss them all. Ctrl-C stops the test early and prints the results so
 			if err := page.check(); err != nil {
 				return err
 			}
-			s, err := p.openStore()
+			s, err := p.stores.openStore()
 			if err != nil {
 				return err
 			}
 			defer s.Close()
-			if _, err := p.inspect(s, verify.Prefix, driver.Query{Limit: 1, AllowStale: true}); err != nil {
+			if _, err := inspectKey(s, verify.Prefix, driver.Query{Limit: 1, AllowStale: true}); err != nil {
 				return err
 			}
-			p.note("%s contend for locks on %s for %s", plain.Count(clients, "client", "clients"), s.name, plain.Duration(duration))
+			p.printer.Note("%s contend for locks on %s for %s", plain.Count(clients, "client", "clients"), s.name, plain.Duration(duration))
 			ctx := untilStopped()
 			again := func(lay func() *verify.Wire) (driver.Backend, error) { return s.openForAnotherClient(ctx, lay) }
 			r, err := verify.Run(ctx, verify.Config{
 				Connect: again, Forgets: opening.Duration(s.target, open.StoreOf(s.target).Forgets) > 0, Clients: clients, Duration: duration,
 			})
 			if err != nil {
-				return p.inspectFailure(s, err)
+				return inspectFailure(s, err)
 			}
 			switch {
 			case len(r.Violations) > 0:
@@ -92,9 +93,9 @@ failure may miss them all. Ctrl-C stops the test early and prints the results so
 				}
 			}
 			if asJSON {
-				err = p.printJSON(verifyToJSON(s.name, clients, r))
+				err = printJSON(p.printer, verifyToJSON(s.name, clients, r))
 			} else {
-				err = p.printVerdict(s.name, clients, r, page)
+				err = printVerdict(p.printer, s.name, clients, r, page)
 			}
 			if err == nil && len(r.Violations) > 0 {
 				return &failure{code: exitNo}
@@ -225,10 +226,10 @@ func verifyToJSON(name string, clients int, r *verify.Result) verifyResult {
 // toldViolations is the maximum number of violations that the text output describes.
 const toldViolations = 5
 
-func (p *program) printVerdict(name string, clients int, r *verify.Result, page htmlFile) error {
+func printVerdict(p *console.Printer, name string, clients int, r *verify.Result, page htmlFile) error {
 	var b bytes.Buffer
 	if n := len(r.Violations); n > 0 {
-		fmt.Fprintf(&b, "%s: locks on %s are not safe\n", p.paint(p.out, alarm, "BROKEN"), name)
+		fmt.Fprintf(&b, "%s: locks on %s are not safe\n", p.Paint(p.Out, alarm, "BROKEN"), name)
 		for _, v := range r.Violations[:min(n, toldViolations)] {
 			fmt.Fprintf(&b, "  %s: %s\n", verify.Title(v), plain.Text(v.What))
 		}
@@ -236,7 +237,7 @@ func (p *program) printVerdict(name string, clients int, r *verify.Result, page 
 			fmt.Fprintf(&b, "  and %d more\n", n-toldViolations)
 		}
 	} else {
-		fmt.Fprintf(&b, "%s: locks on %s passed all checks\n", p.paint(p.out, bold, "sound"), name)
+		fmt.Fprintf(&b, "%s: locks on %s passed all checks\n", p.Paint(p.Out, bold, "sound"), name)
 	}
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	row := func(what, format string, args ...any) {
@@ -264,6 +265,6 @@ func (p *program) printVerdict(name string, clients int, r *verify.Result, page 
 	case len(r.Violations) > 0:
 		fmt.Fprintf(&b, "add --html FILE for a timeline of the holders\n")
 	}
-	_, err := p.out.Write(b.Bytes())
+	_, err := p.Out.Write(b.Bytes())
 	return stdoutFailure(err)
 }

@@ -6,6 +6,8 @@ import (
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
+
+	"github.com/pawlock/pawl/cmd/pawl/internal/console"
 )
 
 // versionResult is what version --json prints.
@@ -36,21 +38,21 @@ func (p *program) versionCommand() *cobra.Command {
 				}
 			}
 			if asJSON {
-				return p.printJSON(v)
+				return printJSON(p.printer, v)
 			}
-			return p.printVersion()
+			return printVersion(p.printer)
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the table of exit codes")
 	return cmd
 }
 
-func (p *program) printVersion() error {
+func printVersion(p *console.Printer) error {
 	details := runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH
 	if b := build(); b != "" {
 		details += ", build " + b
 	}
-	_, err := fmt.Fprintf(p.out, "pawl %s (%s)\n", version, details)
+	_, err := fmt.Fprintf(p.Out, "pawl %s (%s)\n", version, details)
 	return stdoutFailure(err)
 }
 

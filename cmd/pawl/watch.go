@@ -29,7 +29,7 @@ The events are:
 			if interval < 50*time.Millisecond {
 				return usage("--interval %s: must be 50ms or more", interval)
 			}
-			s, err := p.readStore()
+			s, err := p.stores.readStore()
 			if err != nil {
 				return err
 			}
@@ -37,7 +37,7 @@ The events are:
 			if len(args) == 0 {
 				args = []string{""}
 			}
-			return p.surveyed(s, p.survey(s).Watch(args, interval, asJSON, untilStopped().Done()))
+			return surveyed(s, newSurvey(p.printer, s).Watch(args, interval, asJSON, untilStopped().Done()))
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON lines")

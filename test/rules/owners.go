@@ -14,6 +14,10 @@ type owner struct {
 }
 
 var owners = []owner{
+	{"cmd/pawl", "config.go", []string{"configFile", "profile", "values", "selectedProfile", "hasProfiles"}, nil, "keeps the settings"},
+	{"cmd/pawl", "storechoice.go", []string{"urls", "environmentMistake", "useStoreOfLock"}, nil, "chooses the store"},
+	{"serve", "health.go", []string{"checkedAt", "ready", "fastest", "unpaused"}, nil, "knows whether the store responds"},
+	{"serve", "lister.go", []string{"all", "searches", "turns"}, nil, "shares the scans among viewers"},
 	{"etcd", "leases.go", []string{"LeaseGrant", "LeaseRevoke", "Revoke", "revoke", "revokeAnyway", "revokeInBackground", "revokeFirst", "firsts"}, nil, "makes and revokes leases"},
 	{"etcd", "hint.go", []string{"guess"}, nil, "looks into a hint"},
 	{"etcd", "mirror.go", []string{"byKey", "claims"}, nil, "looks into a mirror"},
@@ -21,7 +25,8 @@ var owners = []owner{
 	{"zookeeper", "remove.go", []string{"Delete", "DeleteRequest", "remove"}, []string{"discard", "madeDir", "mayDelete"}, "deletes claims"},
 }
 
-// ownersActAlone keeps all that can end a grant in one file of a store.
+// ownersActAlone keeps each piece of state in the file of its type, and all that can end a grant in one
+// file of a store.
 func ownersActAlone(r *repository, report func(string, int, string)) {
 	for _, o := range owners {
 		for _, f := range r.sources(o.dir) {

@@ -1,6 +1,7 @@
 package forpid
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"math"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pawlock/pawl"
+	"github.com/pawlock/pawl/cmd/pawl/internal/console"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
 	"github.com/pawlock/pawl/cmd/pawl/internal/proc"
 	"github.com/pawlock/pawl/cmd/pawl/internal/storeerror"
@@ -28,8 +30,9 @@ type Policy struct {
 type watchedScript struct {
 	*proc.Script
 	Policy
-	ttl    time.Duration
-	stderr *os.File // the renewer's own, which may be the script's too
+	ttl       time.Duration
+	stderr    *os.File // the renewer's own, which may be the script's too
+	logFormat string
 
 	deadlines sync.Map // key to its lease's deadline after the last renewal; a loss changes the lease's own
 	stopOnce  sync.Once
@@ -87,7 +90,7 @@ func forgotten(store driver.Backend, l *pawl.Lease) bool {
 
 // stopAfterLoss stops the script if l was force-released, has run out, or was lost by the store. Any
 // other claim that is gone stops nothing, because the script may have released it.
-func (w *watchedScript) stopAfterLoss(locks Locks, l *pawl.Lease) {
+func (w *watchedScript) stopAfterLoss(store driver.Backend, l *pawl.Lease) {
 	lost, ok := errors.AsType[*pawl.LostError](l.Check(0))
 	mayStop := w.OnLost == "kill" || w.OnLost == "signal"
 	if !ok || !mayStop || !w.Running() {
@@ -101,16 +104,18 @@ func (w *watchedScript) stopAfterLoss(locks Locks, l *pawl.Lease) {
 	case lost.Reason == driver.Forced:
 	case w.ranOut(l, lost):
 		why, grace = "not renewed in time", l.Margin()/2 // the store frees the key after the margin
-	case forgotten(locks.Store, l):
+	case forgotten(store, l):
 		why = "the store has lost it"
 	default:
 		return
 	}
 
 	w.stopOnce.Do(func() {
-		message := locks.Format("LOCK LOST %s (token %d): %s; signalling the script of --for-pid (--on-lost=%s)",
+		var message bytes.Buffer
+		printer := console.Printer{Err: &message, Style: console.Style{Color: "never", LogFormat: w.logFormat}}
+		printer.Say("LOCK LOST %s (token %d): %s; signalling the script of --for-pid (--on-lost=%s)",
 			plain.Quote(l.Key()), l.Token().Number, why, w.OnLost)
-		w.Tell(message, w.stderr)
+		w.Tell(message.Bytes(), w.stderr)
 		if w.OnLost == "signal" {
 			w.Signal(w.LostSignal)
 		} else {
