@@ -181,7 +181,7 @@ func TestASecondResumeSaysWhatToDoAfterACrash(t *testing.T) {
 	inRedelivery(t, nil, func(t *testing.T, r redelivery) {
 		resume(t, r.first, r.handle)
 		_, err := r.second.Resume(t.Context(), r.handle)
-		if err == nil || !strings.Contains(err.Error(), "acquire the lock again") {
+		if err == nil || !strings.Contains(err.Error(), "wait until the lock expires, and acquire it again") {
 			t.Errorf("got %v, want the advice to acquire the lock again", err)
 		}
 	})

@@ -28,7 +28,7 @@ const pauses = new WeakMap<object, Pause>();
 /** Marks error as the refusal by a pause. */
 export function paused(error: UnavailableError, pause: Pause): UnavailableError {
   pauses.set(error, pause);
-  return error;
+  return Object.assign(error, { retryAfterMs: Math.ceil(pause.leftMs) });
 }
 
 export function pauseOf(error: unknown): Pause | undefined {

@@ -99,7 +99,7 @@ const CASES = {
     const fields = JSON.parse(Buffer.from(handle.slice("pawl1.".length), "base64url"));
     const ofRedis = `pawl1.${Buffer.from(JSON.stringify({ ...fields, b: "redis" })).toString("base64url")}`;
     const results = [await outcome(client.resume(handle)), await outcome(others[1].resume(own)), await outcome(client.resume(ofRedis))];
-    return [results, /^LockLostError.*stolen.*,LockLostError.*expired.*,PawlError.*different kind of store/];
+    return [results, /^LockLostError.*stolen.*,LockLostError.*no longer held,PawlError.*different kind of store/];
   },
   async "a lock that is not renewed expires"(client) {
     const lease = await client.mutex("k", { ttlMs: 6000, autoRenew: false }).acquire();
@@ -124,7 +124,7 @@ const CASES = {
       client.once("k", tooLong), client.semaphore("k", 2 ** 31)];
     const results = await Promise.all([...locks.map((lock) => lock.acquire()), locks[0].locked(), client.lose("k")].map(outcome));
     await assert.rejects(client.mutex("\ud800").acquire(), /^PawlError: .*half of a surrogate pair/);
-    return [results.join("\n"), /^(PawlError: .*\n?){8}$/];
+    return [results.join("\n"), /^(PawlError: .*\n){2}(RangeError: .*\n){3}(PawlError: .*\n?){3}$/];
   },
   async "tokens are the wall clock in microseconds"(client) {
     const { token } = await client.mutex("k").acquire();

@@ -17,7 +17,7 @@ function recorder(after = () => {}) {
   const observer = { events: [] };
   for (const name of EVENTS) {
     observer[name] = function (...args) {
-      this.events.push([name, ...args.map((arg) => arg?.key ?? arg?.name ?? arg)].join(" ").trim());
+      this.events.push([name, ...args.map((arg) => arg?.name ?? arg?.key ?? arg)].join(" ").trim());
       return after();
     };
   }

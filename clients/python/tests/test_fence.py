@@ -31,6 +31,7 @@ class Fence(unittest.IsolatedAsyncioTestCase):
             with self.assertRaises(LockLostError) as caught, self.lock as lease:
                 self.write_after_a_loss(lease, overtaken)
             self.assertIs(type(caught.exception), want)
+            self.assertEqual(caught.exception.key, lease.key)
             with self.assertRaises(LockLostError) as caught:
                 async with self.lock as lease:
                     self.write_after_a_loss(lease, overtaken)

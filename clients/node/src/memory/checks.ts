@@ -18,16 +18,16 @@ export function checkClaim({ key, label, ttl_ms, slots = 1, every_ms = 0 }: Clai
     throw new PawlError("the key or the label has half of a surrogate pair, which is not UTF-8: convert its text before you send it");
   }
   if (ttl_ms < MIN_TTL) {
-    throw new PawlError(`ttl_ms is ${ttl_ms}ms: pawl serve, which the Python and Node packages also use, requires at least ${MIN_TTL}ms`);
+    throw new RangeError(`ttl_ms is ${ttl_ms}ms: pawl serve, which the Python and Node packages also use, requires at least ${MIN_TTL}ms`);
   }
-  if (ttl_ms > MAX_TTL) throw new PawlError(`ttl_ms is ${formatHours(ttl_ms)}: memory allows at most ${formatHours(MAX_TTL)}`);
+  if (ttl_ms > MAX_TTL) throw new RangeError(`ttl_ms is ${formatHours(ttl_ms)}: memory allows at most ${formatHours(MAX_TTL)}`);
   if (periodOf(every_ms) > MAX_TTL) {
     const kept = `which keeps the key for ${formatHours(periodOf(every_ms))}`;
-    throw new PawlError(`every_ms is ${formatHours(every_ms)}, ${kept}: the longest period in this store is ${formatHours(MAX_TTL)}`);
+    throw new RangeError(`every_ms is ${formatHours(every_ms)}, ${kept}: the longest period in this store is ${formatHours(MAX_TTL)}`);
   }
   if (slots > UNLIMITED) throw new PawlError(`slots is ${slots}: it must be 1 to ${UNLIMITED}`);
   checkKey(key);
-  checkLabel(label);
+  checkLabel("Label", label);
 }
 
 export function checkKey(key: string): void {
@@ -36,9 +36,9 @@ export function checkKey(key: string): void {
   checkSize("Key", key, MAX_KEY);
 }
 
-function checkLabel(label: string): void {
-  checkSize("Label", label, MAX_LABEL);
-  if (/[^ -~\x80-\uffff]/.test(label)) throw new PawlError(`Label ${JSON.stringify(label.slice(0, 40))} has a control character`);
+export function checkLabel(field: string, label: string): void {
+  checkSize(field, label, MAX_LABEL);
+  if (/[^ -~\x80-\uffff]/.test(label)) throw new PawlError(`${field} ${JSON.stringify(label.slice(0, 40))} has a control character`);
 }
 
 function checkSize(field: string, text: string, limit: number): void {

@@ -1,6 +1,7 @@
 // The granting rule of internal/rule/line.go and internal/backlog/queue.go, for one key.
 import type { Cancellation } from "../cancellation.js";
 import { clearTimeout, setTimeout } from "../timers.js";
+import type { Notice } from "../types.js";
 import { storeTime } from "./clock.js";
 
 /** A holder or a waiter. Its times are on the clock of `storeTime`. */
@@ -18,6 +19,8 @@ export interface Entry {
   periodEnd: number;
   /** True for a released once job, which blocks the key until its period expires. */
   done: boolean;
+  /** The latest release request. */
+  notice?: Notice;
 }
 
 /** Keeps a key's holders and waiters in order of arrival. An entry never overtakes a waiter that it would delay. */

@@ -1,0 +1,86 @@
+// Checks release requests, forced releases and the fields of errors: operating.mjs URL. Without a URL it uses a MemoryClient.
+import assert from "node:assert/strict";
+import { argv } from "node:process";
+
+import { Client, DeadlockError, LockHeldError, LockLostError, MemoryClient } from "pawlock";
+
+import { target } from "./redis/target.mjs";
+
+const options = { label: "ann", ttlMs: 3_600_000 };
+const client = argv[2] ? new Client(target(argv[2]), options) : new MemoryClient(options);
+const failure = (promise) => promise.then(() => assert.fail("got no error"), (error) => error);
+
+// Each holder hears a request, and keeps its lock.
+await client.askRelease("slots"); // A free key is no error.
+const slots = client.semaphore("slots", 2);
+const leases = [await slots.acquire(), await slots.acquire()];
+await client.askRelease("slots", "a rebuild");
+for (const lease of leases) {
+  await lease.renew();
+  assert.deepEqual([lease.notice.by, lease.notice.why, lease.noticeSignal.aborted], ["ann", "a rebuild", true]);
+  await lease.release();
+}
+await assert.rejects(client.askRelease("slots", "x".repeat(513)), /why/);
+
+// A forced release hits only the named holder.
+const lock = client.mutex("seat/2", { waitMs: 0 });
+const first = await lock.acquire();
+const [holder] = await lock.holders();
+assert.equal(await client.forceRelease("seat/2", holder, "it hangs"), true);
+const successor = await lock.acquire();
+assert.equal(await client.forceRelease("seat/2", holder), false);
+await successor.renew();
+await assert.rejects(first.renew(), { name: "LockLostError", key: "seat/2", message: /forced by ann \(it hangs\)/ });
+await assert.rejects(client.forceRelease("seat/2", "ann"), { name: "TypeError", message: /lock\.holders/ });
+
+// The errors of a multi name their key, and the holder of an error can be forced.
+const both = client.multi([client.mutex("seat/1"), lock], { waitMs: 0 });
+const held = await failure(both.acquire());
+assert.ok(held instanceof LockHeldError);
+assert.equal(held.key, "seat/2");
+assert.equal(await client.forceRelease(held.key, held.holder), true);
+const lost = await failure(both.run(async () => {
+  await client.forceRelease("seat/2", (await lock.holders())[0]);
+  throw new Error("the work has failed too");
+}));
+assert.ok(lost instanceof LockLostError);
+assert.equal(lost.key, "seat/2");
+
+const deadlock = await failure(lock.run(async () => await client.mutex("seat/2").acquire()));
+assert.ok(deadlock instanceof DeadlockError);
+assert.equal(deadlock.key, "seat/2");
+
+const handle = await (await lock.acquire()).detach();
+await (await client.resume(handle)).release();
+await assert.rejects(client.resume(handle), { name: "LockLostError", key: "seat/2", message: /: the lock (was released|is no longer held)$/ });
+
+for (const ttlMs of [10, 1e12]) await assert.rejects(client.mutex("k", { ttlMs }).acquire(), RangeError);
+
+/** The Locker of @tus/server: a request for an upload asks the one before it to stop. */
+const locker = {
+  newLock(id) {
+    const mutex = client.mutex(`upload/${id}`, { ttlMs: 12_000, waitMs: 120_000 });
+    let lease;
+    return {
+      async lock(signal, requestRelease) {
+        await client.askRelease(`upload/${id}`, "another request");
+        lease = await mutex.acquire({ signal });
+        lease.noticeSignal.addEventListener("abort", requestRelease);
+      },
+      unlock: () => lease.release(),
+    };
+  },
+};
+
+const [earlier, later] = [locker.newLock("7"), locker.newLock("7")];
+const events = [];
+await earlier.lock(undefined, () => {
+  events.push("asked");
+  void earlier.unlock();
+});
+await later.lock(undefined, () => events.push("the later request was asked"));
+events.push("locked");
+await later.unlock();
+assert.deepEqual(events, ["asked", "locked"]);
+
+await client.close();
