@@ -146,7 +146,9 @@ for (const [library, open] of Object.entries(libraries)) {
         assert.equal(await committed(dialect), rows, name);
 
         await outside(INSERT);
-        assert.equal(await committed(dialect), 1, `a write through the pool, after a work that ${name}`);
+        const seen = await admins[dialect].query("SELECT id FROM account"); // Unlike DELETE, it does not wait for an open write.
+        assert.deepEqual("rows" in seen ? seen.rows : seen[0], [{ id: 1 }], `a write through the pool, after a work that ${name}`);
+        await committed(dialect);
       }
     });
 
