@@ -63,7 +63,7 @@ const CASES = {
   async "a once that was released can't be resumed"(client) {
     const handle = await (await client.once("k", HOUR).acquire()).detach();
     await (await client.resume(handle)).release();
-    return [await outcome(client.resume(handle)), /^LockLostError.*was released$/];
+    return [await outcome(client.resume(handle)), /^LockLostError.*no longer held$/];
   },
   async "a once that allows a retry can run again"(client) {
     await client.once("k", HOUR).run((lease) => lease.allowRetry());
@@ -90,7 +90,7 @@ const CASES = {
     const results = [await outcome(client.resume(handle))];
     const second = await client.resume(await first.detach());
     results.push(await outcome(second.release()), await outcome(client.resume(handle)), await outcome(client.resume(handle)));
-    return [results, /^LockHeldError: resume "k": the handle is already resumed by me\. If that process has died, wait until the lock expires, and acquire it again,ok(,LockLostError[^,]*was released){2}$/];
+    return [results, /^LockHeldError: resume "k": the handle is already resumed by me\. If that process has died, wait until the lock expires, and acquire it again,ok(,LockLostError[^,]*no longer held){2}$/];
   },
   async "the handle of another store is refused"(client, t) {
     const others = [new MemoryClient(), new Client("mem://")];

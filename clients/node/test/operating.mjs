@@ -52,7 +52,7 @@ assert.equal(deadlock.key, "seat/2");
 
 const handle = await (await lock.acquire()).detach();
 await (await client.resume(handle)).release();
-await assert.rejects(client.resume(handle), { name: "LockLostError", key: "seat/2", message: /: the lock (was released|is no longer held)$/ });
+await assert.rejects(client.resume(handle), { name: "LockLostError", key: "seat/2", message: /no longer held$/ });
 
 for (const ttlMs of [10, 1e12]) await assert.rejects(client.mutex("k", { ttlMs }).acquire(), RangeError);
 

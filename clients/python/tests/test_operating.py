@@ -72,7 +72,7 @@ class OnAMemoryClient(unittest.IsolatedAsyncioTestCase):
     def test_a_released_handle_is_not_called_expired(self):
         handle = self.lock.acquire().detach()
         self.client.resume(handle).release()
-        with self.assertRaisesRegex(LockLostError, "lock (was released|is no longer held)") as lost:
+        with self.assertRaisesRegex(LockLostError, "no longer held") as lost:
             self.client.resume(handle)
         self.assertEqual(lost.exception.key, self.key)
 
