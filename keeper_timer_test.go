@@ -21,7 +21,7 @@ func TestAnOverdueClaimStartsOneRun(t *testing.T) {
 		var runs atomic.Int64
 		kp := &keeper{
 			shared: c.shared, at: never,
-			claims: claimHeap{{client: c, due: c.now().At}},
+			claims: claimHeap{{client: c, keeperEntry: keeperEntry{due: c.now().At}}},
 			timer:  time.AfterFunc(time.Hour, func() { runs.Add(1) }),
 		}
 		for range 10 {

@@ -90,7 +90,7 @@ func (v *visit) leaveAfter(l *Lease) {
 	l.endWith(v, func(error) {
 		go func() {
 			k.mu.Lock()
-			releasing := k.releasing
+			releasing := k.release.inFlight()
 			k.mu.Unlock()
 			if releasing != nil {
 				<-releasing

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"go/ast"
+	"path"
 	"slices"
 )
 
@@ -14,6 +15,9 @@ type owner struct {
 }
 
 var owners = []owner{
+	{".", "handover.go", []string{"head", "waiters", "since", "streak", "timerSet", "headGaveUp"}, nil, "keeps the client's queues"},
+	{".", "releasestate.go", []string{"nothingToRelease", "releasing", "unconfirmed", "confirmedResult"}, nil, "knows whether a release is owed"},
+	{".", "keeper.go", []string{"due", "slotUntil", "freeSlot", "renewals"}, nil, "schedules renewals"},
 	{"cmd/pawl", "config.go", []string{"configFile", "profile", "values", "selectedProfile", "hasProfiles"}, nil, "keeps the settings"},
 	{"cmd/pawl", "storechoice.go", []string{"urls", "environmentMistake", "useStoreOfLock"}, nil, "chooses the store"},
 	{"serve", "health.go", []string{"checkedAt", "ready", "fastest", "unpaused"}, nil, "knows whether the store responds"},
@@ -31,7 +35,7 @@ func ownersActAlone(r *repository, report func(string, int, string)) {
 	for _, o := range owners {
 		for _, f := range r.sources(o.dir) {
 			for _, d := range f.syntax.Decls {
-				if fn, ok := d.(*ast.FuncDecl); f.path == o.dir+"/"+o.file || ok && slices.Contains(o.except, fn.Name.Name) {
+				if fn, ok := d.(*ast.FuncDecl); f.path == path.Join(o.dir, o.file) || ok && slices.Contains(o.except, fn.Name.Name) {
 					continue
 				}
 				for n := range ast.Preorder(d) {
