@@ -121,7 +121,7 @@ func read(repo fs.FS) (*repository, error) {
 // ignored reports whether the rules skip a directory of this name, because it has none of the
 // project's source.
 func ignored(dir string) bool {
-	return strings.HasPrefix(dir, ".") || strings.HasPrefix(dir, "_") || dir == "testdata" || dir == "node_modules"
+	return strings.HasPrefix(dir, ".") && dir != ".github" || strings.HasPrefix(dir, "_") || dir == "testdata" || dir == "node_modules"
 }
 
 func (r *repository) add(repo fs.FS, name string) error {

@@ -45,7 +45,7 @@ func runGuides(t *testing.T, repo string) {
 func TestTheReadmesAgree(t *testing.T) {
 	english := read(t, "../..", "README.md")
 	commands := 0
-	for _, b := range blocks(read(t, "../..", "README.pt-BR.md")) {
+	for _, b := range blocks(read(t, "../../docs", "README.pt-BR.md")) {
 		if commands++; !strings.Contains(english, b.text) {
 			t.Errorf("README.pt-BR.md:%d: README.md has no such commands:\n%s", b.line, b.text)
 		}

@@ -69,7 +69,7 @@ func TestDocsOfGuaranteesNameTheirScenarios(t *testing.T) {
 // The last column of the README's "How it works" names a scenario in which the row's problem does harm.
 func TestTheReadmesNameScenariosThatShowTheirProblem(t *testing.T) {
 	lastColumn := regexp.MustCompile("(?m)\\| `([a-z-]+)` \\|$")
-	for _, page := range []string{"../README.md", "../README.pt-BR.md"} {
+	for _, page := range []string{"../README.md", "README.pt-BR.md"} {
 		rows := lastColumn.FindAllStringSubmatch(read(t, page), -1)
 		if len(rows) == 0 {
 			t.Errorf("%s: got no scenarios at all: this test does not look where it should", page)

@@ -1,17 +1,18 @@
-package pawl
+package clock
 
 import (
+	"math"
 	"sync/atomic"
 	"syscall"
 	"time"
 	"unsafe"
 )
 
-// A realClock is the default [Clock]. CLOCK_BOOTTIME counts suspensions of the machine.
+// A Machine is the default pawl.Clock. CLOCK_BOOTTIME counts suspensions of the machine.
 // CLOCK_MONOTONIC, which Go's monotonic clock reads, does not. The difference grows by the
 // length of each suspension.
 //
-// A realClock reads both clocks from the kernel, even in a testing/synctest bubble. A jump of the
+// A Machine reads both clocks from the kernel, even in a testing/synctest bubble. A jump of the
 // bubble's fake time therefore leaves their difference unchanged, and does not count as a
 // suspension.
 //
@@ -19,7 +20,7 @@ import (
 // time several times. To notice a suspension cheaply, Slept watches the offset between the wall
 // clock and the monotonic clock, which time.Now reads anyway. A suspension changes that offset, so
 // the cached result is valid while the offset stays the same.
-type realClock struct {
+type Machine struct {
 	start      time.Time     // when the clock was created
 	base       time.Duration // CLOCK_BOOTTIME minus CLOCK_MONOTONIC at start
 	slept      atomic.Int64  // the highest total suspend time measured so far, in nanoseconds
@@ -42,15 +43,18 @@ const (
 	readingLife = 10 * time.Millisecond
 )
 
-func newRealClock() *realClock {
-	c := &realClock{start: time.Now(), base: suspended()}
+// New returns a clock that has not slept yet.
+func New() *Machine {
+	c := &Machine{start: time.Now(), base: suspended()}
 	c.wallOffset.Store(c.start.UnixNano())
 	return c
 }
 
-func (*realClock) Now() time.Time { return time.Now() }
+// Now returns the current time.
+func (*Machine) Now() time.Time { return time.Now() }
 
-func (c *realClock) Slept() time.Duration {
+// Slept returns for how long the machine has been suspended since New.
+func (c *Machine) Slept() time.Duration {
 	now := time.Now()
 	awake := now.Sub(c.start)
 	wallOffset := now.UnixNano() - int64(awake)
@@ -75,7 +79,7 @@ func (c *realClock) Slept() time.Duration {
 // pause between the two readings can only increase the difference. The smallest of several samples
 // is therefore the most accurate.
 func suspended() time.Duration {
-	least := never
+	least := time.Duration(math.MaxInt64)
 	for range 5 {
 		mono := kernelClock(clockMonotonic)
 		least = min(least, kernelClock(clockBoottime)-mono)

@@ -1,4 +1,4 @@
-package pawl
+package clock
 
 import (
 	"testing"
@@ -11,7 +11,7 @@ import (
 // hide it, it is detected when the cached reading of the boot clock expires.
 func TestSleepMeterDetectsASuspend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newRealClock()
+		c := New()
 		if got := c.Slept(); got != 0 {
 			t.Fatalf("slept for %v at first", got)
 		}

@@ -1,17 +1,17 @@
 //go:build !linux
 
-package pawl
+package clock
 
 import (
 	"sync"
 	"time"
 )
 
-// A realClock is the default [Clock]. Outside Linux, Go's monotonic clock may stop during a
+// A Machine is the default pawl.Clock. Outside Linux, Go's monotonic clock may stop during a
 // suspension, and the standard library has no portable way to read a clock that does not. So it
 // assumes a suspension whenever the wall clock gains more than a second on the monotonic clock.
 // Setting the wall clock forward looks the same, and may expire a lease early, but never late.
-type realClock struct {
+type Machine struct {
 	mu    sync.Mutex
 	last  time.Time     // guarded by mu
 	total time.Duration // guarded by mu
@@ -19,11 +19,14 @@ type realClock struct {
 
 const wallJump = time.Second
 
-func newRealClock() *realClock { return &realClock{last: time.Now()} }
+// New returns a clock that has not slept yet.
+func New() *Machine { return &Machine{last: time.Now()} }
 
-func (*realClock) Now() time.Time { return time.Now() }
+// Now returns the current time.
+func (*Machine) Now() time.Time { return time.Now() }
 
-func (c *realClock) Slept() time.Duration {
+// Slept returns for how long the machine has been suspended since New.
+func (c *Machine) Slept() time.Duration {
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
