@@ -274,6 +274,57 @@ test("on MySQL, what a TypeORM subscriber writes after the transaction is commit
   assert.deepEqual(seen, [[{ id: 1 }], [{ id: 1 }]]);
 });
 
+for (const dialect of ["postgres", "mysql"] as const) {
+  test(`TypeORM on ${dialect} rolls back a work that ends inside a nested transaction`, async (t) => {
+    const db = await new DataSource({ type: dialect, url: urls[dialect], poolSize: 1 }).initialize();
+    t.after(() => db.destroy());
+    const stillOpen = { postgres: /returned inside a nested transaction/, mysql: /SAVEPOINT .* does not exist/ }[dialect];
+
+    for (const [end, error] of [[() => {}, stillOpen], [() => Promise.reject(failure), RangeError]] as const) {
+      await assert.rejects(lock.transaction(db, dialect, async (tx) => {
+        await tx.query(INSERT);
+        await tx.queryRunner!.startTransaction();
+        await end();
+      }), error as unknown as Error);
+      await db.transaction(async () => {}); // This would commit what was left open on the only connection.
+      assert.equal(await committed(dialect), 0);
+    }
+  });
+}
+
+test("if autocommit stays on, no lock error denies what was committed after a MySQL deadlock", async (t) => {
+  const connection = await mysqlPromises.createConnection(mysql);
+  t.after(() => connection.end());
+  const db = drizzleMysql({ client: { query: connection.query.bind(connection) } as never }); // pawl does not know this driver.
+  const isDeadlock = (error: Error) => (error.cause as { errno?: number } | undefined)?.errno === 1213 && !(error instanceof PawlError);
+
+  for (const [checksLease, error] of [[false, isDeadlock], [true, /^Error: .* may be committed/]] as const) {
+    const rival = await admins.mysql.getConnection();
+    await rival.query("BEGIN");
+    await rival.query(`INSERT INTO account VALUES (2), ${Array.from({ length: 200 }, (_, i) => `(${1000 + i})`)}`);
+    let rivalEnded: Promise<unknown> | undefined;
+    await assert.rejects(lock.transaction(db, "mysql", async (tx, lease) => {
+      await tx.execute(INSERT);
+      rivalEnded = rival.query(INSERT).then(() => rival.query("ROLLBACK"));
+      await tx.execute("INSERT INTO account VALUES (2)").catch(async (deadlock) => {
+        await tx.execute("INSERT INTO account VALUES (3)");
+        await lose();
+        if (checksLease) lease.check();
+        throw deadlock;
+      });
+    }), error as unknown as Error);
+    await rivalEnded;
+    rival.release();
+    assert.equal(await committed("mysql"), 1);
+  }
+
+  // Without a deadlock, a loss is still a lock error.
+  for (const end of [() => {}, () => Promise.reject(failure)]) {
+    await assert.rejects(lock.transaction(db, "mysql", (tx) => tx.execute(INSERT).then(lose).then(end)), LockLostError);
+    assert.equal(await committed("mysql"), 0);
+  }
+});
+
 test("a repository, a query builder or a callback of a failed work gets the refusal too", async (t) => {
   const refusal = /it has failed, so it takes no more statements/;
   const Account = new EntitySchema<{ id: number }>({ name: "account", columns: { id: { type: "int", primary: true } } });
