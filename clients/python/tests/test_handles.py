@@ -178,7 +178,7 @@ class ResumedTwice(unittest.IsolatedAsyncioTestCase):
         with MemoryClient(label="first") as client:
             handle = client.mutex("k", ttl=3600, wait=0).acquire().detach()
             first = client.resume(handle)
-            with self.assertRaisesRegex(LockHeldError, "already resumed by first.*acquire the lock again"):
+            with self.assertRaisesRegex(LockHeldError, "already resumed by first.*acquire it again"):
                 client.resume(handle)
             second = client.resume(first.detach())
             async with await client.resume_async(await second.detach_async()):
