@@ -305,61 +305,13 @@ func (b *backend) forget(path string) {
 	}
 }
 
-// A firstSeen records when this process first saw a given version of another session's node. That
-// time is always after the version was written.
-type firstSeen struct {
-	version int32
-	since   time.Time
-}
-
-// replaceFirstSeen records a [firstSeen] for each new or changed claim of another session in l, and
-// drops the firstSeen entries of nodes that are gone. It also sets l.now to the server's estimated
-// time.
+// replaceFirstSeen records what l shows of other sessions' claims, and sets l.now to the server's estimated time.
 func (b *backend) replaceFirstSeen(l *line) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	l.now = time.Now().Add(b.offset)
-
-	before := b.seen[l.key]
-	current := make(map[string]firstSeen)
-	for _, e := range l.entries {
-		if e.foreign || b.own[e.path] != nil {
-			continue
-		}
-		s, ok := before[e.path]
-		if !ok || s.version != e.stat.Version { // the claim is new or was renewed, so its TTL starts again
-			s = firstSeen{e.stat.Version, e.read}
-		}
-		current[e.path] = s
-	}
-
-	for _, name := range l.unread { // these nodes still exist, so keep their times
-		if len(before) == 0 {
-			break
-		}
-		path := l.dir + "/" + name
-		if s, ok := before[path]; ok {
-			current[path] = s
-		}
-	}
-
-	if len(current) == 0 {
-		delete(b.seen, l.key)
-		return
-	}
-	b.seen[l.key] = current
-
-	for key := range b.seen { // limit memory use by dropping the firstSeen entries of arbitrary other keys
-		if len(b.seen) <= maxSeen {
-			break
-		}
-		if key != l.key {
-			delete(b.seen, key)
-		}
-	}
+	b.seen.replace(l, b.own)
 }
-
-const maxSeen = 4096
 
 // now estimates the server's clock from the timestamps in its responses. Before the first such
 // response it returns the local time.
@@ -369,23 +321,9 @@ func (b *backend) now() time.Time {
 	return time.Now().Add(b.offset)
 }
 
-// updateFirstSeen updates the firstSeen entries of other sessions' claims in list. Unlike
-// [backend.replaceFirstSeen], it keeps the key's other firstSeen entries, so list may be only a part
-// of the queue.
+// updateFirstSeen is [sightings.update] under mu.
 func (b *backend) updateFirstSeen(key string, list []*entry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, e := range list {
-		if e.foreign || b.own[e.path] != nil {
-			continue
-		}
-		seen := b.seen[key]
-		if seen == nil {
-			seen = make(map[string]firstSeen)
-			b.seen[key] = seen
-		}
-		if s, ok := seen[e.path]; !ok || s.version != e.stat.Version {
-			seen[e.path] = firstSeen{e.stat.Version, e.read}
-		}
-	}
+	b.seen.update(key, list, b.own)
 }

@@ -229,21 +229,11 @@ func (b *backend) periodOver(e *entry, now time.Time) bool {
 	return e.Kept && e.stat.EphemeralOwner != b.conn.SessionID() && !now.Before(end)
 }
 
-// reapableAt returns when this process may delete e, a claim of another session. That is once it has seen
-// the node unchanged for a whole TTL, plus 2% for clock drift. It returns false if this version of
-// the node has no [firstSeen]. That is always so for this session's own claims, and for other
-// programs' locks.
-//
-// This is safe because the holder counts its TTL from before it sent the write, while we count
-// from after that write was applied. The deletion is conditional on the same version.
+// reapableAt is [sightings.reapableAt] under mu.
 func (b *backend) reapableAt(key string, e *entry) (time.Time, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s, ok := b.seen[key][e.path]
-	if !ok || s.version != e.stat.Version {
-		return time.Time{}, false
-	}
-	return s.since.Add(e.TTL + e.TTL/50), true
+	return b.seen.reapableAt(key, e)
 }
 
 // expire deletes the node at path, and retries until it succeeds. It can't give up after a timeout

@@ -48,10 +48,3 @@ func (r *rewatch) wait() {
 }
 
 func (r *rewatch) end() { r.once.Do(func() { close(r.done) }) }
-
-// watching reports whether the client has any watch.
-func (b *backend) watching() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return len(b.watches) > 0
-}

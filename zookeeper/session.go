@@ -18,46 +18,47 @@ import (
 // authenticate sends the user's credentials, and retries until that succeeds or the backend is closed.
 // After a success, the zk library resends them on each new connection.
 func (b *backend) authenticate() {
-	if b.o.User == "" {
-		close(b.authed)
-		return
-	}
-	for {
+	for b.o.User != "" {
 		err := b.explain(b.conn.AddAuth("digest", []byte(b.o.User+":"+b.o.Password)))
 		if err == nil {
-			close(b.authed)
-			return
+			break
 		}
-		b.loginFailure.Store(&err)
+		b.login.failed(err)
 		select {
 		case <-b.stop:
 			return
-		case <-time.After(100 * time.Millisecond):
+		case <-time.After(loginPause):
 		}
 	}
+	b.login.succeeded()
 }
 
 // ready waits until the session is authenticated. No request may be sent before that.
 func (b *backend) ready(ctx context.Context) error {
-	select {
-	case <-b.authed:
-		return nil
-	default:
+	err := b.login.wait(ctx, b.stop)
+	if err == errNotLoggedIn { // other errors are explained already
+		return b.explain(err)
 	}
-	for {
-		select {
-		case <-b.authed:
-			return nil
-		case <-b.stop:
-			return errClosed
-		case <-ctx.Done():
-			return b.explain(fmt.Errorf("%w before the request was cancelled or timed out", zk.ErrNoServer))
-		case <-time.After(100 * time.Millisecond):
-			if why := b.loginFailure.Load(); why != nil && errors.Is(*why, fs.ErrPermission) {
-				return *why
-			}
-		}
+	return err
+}
+
+// withNewestPassword calls do, and once more if it was denied and the password has changed. The
+// session keeps its earlier identities, so it can still renew the claims that it has.
+func (b *backend) withNewestPassword(do func() error) error {
+	used := b.login.password()
+	denial := do()
+	if b.pool.refresh == nil || !errors.Is(b.explain(denial), fs.ErrPermission) {
+		return denial
 	}
+	password, err := b.pool.refresh()
+	if err != nil || password == used || b.conn.AddAuth("digest", []byte(b.o.User+":"+password)) != nil {
+		return denial
+	}
+	b.login.rotated(password)
+	if err = do(); b.hadNoEffect(err) {
+		return denial // the first call may have done a part
+	}
+	return err
 }
 
 // awaitServer waits while no server can be dialed. It returns a refusal if ctx ends first, or if the zk
@@ -98,10 +99,7 @@ func (b *backend) checkSession() error {
 // never creates a claim that it can't release. It tests the permission by deleting a node that does
 // not exist, which works because the servers check permissions first. A success is cached per key.
 func (b *backend) mayDelete(key string) error {
-	b.mu.Lock()
-	cleared, _ := b.cleared.Get(key)
-	b.mu.Unlock()
-	if cleared {
+	if b.login.isCleared(key) {
 		return nil
 	}
 	if !slices.ContainsFunc(b.o.ACL, func(a zk.ACL) bool { return a.Perms&zk.PermDelete != 0 }) {
@@ -115,9 +113,7 @@ func (b *backend) mayDelete(key string) error {
 	case err != nil && !errors.Is(err, zk.ErrNoNode):
 		return err
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.cleared.Set(key, true)
+	b.login.passedCheck(key)
 	return nil
 }
 

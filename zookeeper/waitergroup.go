@@ -42,7 +42,7 @@ func (b *backend) create(dir, stem string, d data) (string, error) {
 		c.listingMu.RLock()
 		defer c.listingMu.RUnlock()
 	}
-	made, err := b.conn.Create(dir+"/"+stem, encode(d), zk.FlagEphemeral|zk.FlagSequence, b.acl())
+	made, err := b.conn.Create(dir+"/"+stem, encode(d), zk.FlagEphemeral|zk.FlagSequence, b.login.acl())
 	if c != nil && err == nil {
 		c.listing.Load().add(path.Base(made))
 	}

@@ -25,6 +25,8 @@ var owners = []owner{
 	{"etcd", "leases.go", []string{"LeaseGrant", "LeaseRevoke", "Revoke", "revoke", "revokeAnyway", "revokeInBackground", "revokeFirst", "firsts"}, nil, "makes and revokes leases"},
 	{"etcd", "hint.go", []string{"guess"}, nil, "looks into a hint"},
 	{"etcd", "mirror.go", []string{"byKey", "claims"}, nil, "looks into a mirror"},
+	{"zookeeper", "login.go", []string{"authed", "lastFailure", "newPassword", "cleared"}, nil, "keeps the session's identity"},
+	{"zookeeper", "watchset.go", []string{"byPath"}, nil, "keeps the watches"},
 	// The exceptions delete a record, an empty container, and a node that never exists.
 	{"zookeeper", "remove.go", []string{"Delete", "DeleteRequest", "remove"}, []string{"discard", "madeDir", "mayDelete"}, "deletes claims"},
 }
