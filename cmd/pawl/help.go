@@ -60,8 +60,35 @@ Pass the password in PAWL_PASSWORD or with --password-file, because other users 
 the command line. pawl rereads the file for each new connection, so you can rotate the password at any time. If
 the sentinels have their own password, set PAWL_SENTINEL_PASSWORD.`},
 		{Use: "exit-codes", Long: exitTable()},
+		{Use: "signals", Long: signalsHelp},
 	}
 }
+
+const signalsHelp = `How pawl run and pawl once stop a command, and wait for its processes.
+
+If the lock can't be renewed, pawl stops the command and all its processes before anyone else can acquire
+the lock. It sends SIGTERM when the lease has --kill-after remaining, and SIGKILL just before the lease
+expires. Then it exits with 79. If the lock is deleted or force-released, pawl only detects that and stops
+the command at the next renewal, so another holder may already be running.
+
+If the command exits and leaves processes running in its session, pawl holds the lock for up to 2 minutes more.
+If they still run then, it releases the lock, and exits with 80 instead of 0; see --leftovers. A stop signal
+or a lost lock cuts that wait short. pawl kills none of these processes, unless it is a container's PID 1.
+
+pawl forwards signals to the command. After SIGTERM, pawl keeps renewing the lock until the command exits.
+It kills the command only if you set --stop-timeout or --kill-after, or after 2 minutes if pawl's parent has
+exited. Workers that remain when the command has exited get up to 2 minutes. Ctrl-Z suspends both the command
+and the renewals. After fg the command continues if you still hold the lock.
+
+If someone requests a release, for example from the pawl serve dashboard, pawl prints the request. With
+--on-request signal:TERM it also sends that signal to the command.
+
+Under systemd the command can use Type=notify, the watchdog and socket activation.
+
+Windows has no SIGTERM, so pawl kills the command without warning. --status-fd, --pgroup new and flags
+that specify a signal are not available there.
+
+docs/reference/signals.md has every case.`
 
 // storeURLs returns a help row for each URL scheme: its syntax, and where it stores the locks.
 func storeURLs() [][2]string {
