@@ -43,6 +43,15 @@ func followPage(t *testing.T, repo, name string, env []string, redis *testserver
 		case marked(`run as a function`): // see TestTheGoSampleOfTheReadmeRuns
 		case marked(`terminal (\d)`):
 			in(m[1]).run(text)
+		case marked(`terminal (\d), where sleep lasts until it prints: (.*)`): // a slow machine needs longer
+			parts := regexp.MustCompile(` sleep \d; `).Split(text, 2)
+			in(m[1]).clear()
+			in(m[1]).start(parts[0] + "\n")
+			in(m[1]).await(regexp.QuoteMeta(m[2]))
+			in(m[1]).run(parts[1])
+		case marked(`terminal (\d) has printed`):
+			wantLines(t, in(m[1]).sinceClear(), text)
+		case b.lang == "mermaid":
 		case marked(`(\S+) of terminal (\d)`):
 			in(m[2]).run("cat >" + m[1] + " <<'END OF PROGRAM'\n" + text + "END OF PROGRAM\ngofmt -d . | (! grep .)\n")
 		case marked(`terminal (\d), until it prints: (.*)`):
@@ -65,8 +74,8 @@ func followPage(t *testing.T, repo, name string, env []string, redis *testserver
 				t.Errorf("line %d: the server does not show the lock of the first terminal", b.line)
 			}
 		case b.lang == "python", b.lang == "js": // test/clients runs these pages
-			if !strings.Contains(read(t, repo, "docs/start/python.md")+read(t, repo, "docs/start/node.md"), b.text) {
-				t.Errorf("line %d: no page in docs/start has this code", b.line)
+			if !strings.Contains(read(t, repo, "clients/python/README.md")+read(t, repo, "clients/node/README.md"), b.text) {
+				t.Errorf("line %d: neither package's README has this code", b.line)
 			}
 		default:
 			t.Errorf("line %d: no comment says what to do with this block", b.line)
@@ -93,6 +102,7 @@ type terminal struct {
 	commands, keyboard io.Writer
 	ended              chan struct{}
 	runs               int
+	cleared            int // the length of the screen at the last clear
 	screen             testserver.Output
 }
 
@@ -126,6 +136,11 @@ func openTerminal(t *testing.T, dir string, env []string) *terminal {
 
 func (term *terminal) start(commands string) { fmt.Fprint(term.commands, commands) }
 
+// clear hides the output so far from await and sinceClear.
+func (term *terminal) clear() { term.cleared = len(term.screen.String()) }
+
+func (term *terminal) sinceClear() string { return term.screen.String()[term.cleared:] }
+
 // run runs commands, and waits until they and all earlier ones have finished.
 func (term *terminal) run(commands string) {
 	term.runs++
@@ -139,7 +154,7 @@ func (term *terminal) run(commands string) {
 func (term *terminal) await(pattern string) string {
 	term.t.Helper()
 	for want := regexp.MustCompile(pattern); ; {
-		if found := want.FindString(term.screen.String()); found != "" {
+		if found := want.FindString(term.sinceClear()); found != "" {
 			return found
 		}
 		select {

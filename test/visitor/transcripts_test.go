@@ -28,7 +28,7 @@ func TestTheTranscriptsShowRealOutput(t *testing.T) {
 		t.Fatal(err)
 	}
 	transcripts := make(map[string][]block)
-	for _, page := range []string{"guides/troubleshooting.md", "guides/commands.md", "reference/configuration.md", "reference/doctor.md"} {
+	for _, page := range []string{"guides/troubleshooting.md", "guides/commands.md", "guides/cron.md", "reference/signals.md", "reference/configuration.md", "reference/doctor.md"} {
 		for _, b := range blocks(read(t, "../..", "docs/"+page)) {
 			if b.lang == "console" {
 				transcripts[b.mark] = append(transcripts[b.mark], b)
@@ -45,6 +45,15 @@ func TestTheTranscriptsShowRealOutput(t *testing.T) {
 		},
 		"a configuration file": func(in *incident) {
 			in.write("config.toml", blocks(read(in.t, "../..", "docs/reference/configuration.md"))[0].text)
+		},
+		"a running deploy": func(in *incident) { in.queue("deploy", 0) },
+		"a script that locks itself": func(in *incident) {
+			shown := blocks(read(in.t, "../..", "docs/guides/commands.md"))
+			start := shown[slices.IndexFunc(shown, func(b block) bool { return b.lang == "sh" })].text
+			in.write("deploy.sh", start+`echo "deploying $1 with token $PAWL_FENCE"`)
+		},
+		"a deploy that starts a server": func(in *incident) { // the server lives as long as the test's files
+			in.script("deploy.sh", "while [ -e deploy.sh ]; do sleep 0.2; done >/dev/null 2>&1 &")
 		},
 		"a deleted key": func(in *incident) {
 			in.script("import.sh", `redis-cli -u "$PAWL_URL" FLUSHALL >/dev/null; exec sleep 120`)

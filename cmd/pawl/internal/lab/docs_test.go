@@ -66,24 +66,23 @@ func TestDocsOfGuaranteesNameTheirScenarios(t *testing.T) {
 	}
 }
 
-// The last column of the README's "How it works" names a scenario in which the row's problem does harm.
-func TestTheReadmesNameScenariosThatShowTheirProblem(t *testing.T) {
-	lastColumn := regexp.MustCompile("(?m)\\| `([a-z-]+)` \\|$")
-	for _, page := range []string{"../README.md", "README.pt-BR.md"} {
-		rows := lastColumn.FindAllStringSubmatch(read(t, page), -1)
-		if len(rows) == 0 {
-			t.Errorf("%s: got no scenarios at all: this test does not look where it should", page)
+// The last column of ARCHITECTURE.md's "If you know SET NX" names a scenario in which the row's problem does harm.
+func TestTheArchitectureNamesScenariosThatShowTheirProblem(t *testing.T) {
+	_, section, _ := strings.Cut(read(t, "../ARCHITECTURE.md"), "\n## If you know SET NX\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	rows := regexp.MustCompile("(?m)\\| `([a-z-]+)` \\|$").FindAllStringSubmatch(section, -1)
+	if len(rows) == 0 {
+		t.Error("got no scenarios at all: this test does not look where it should")
+	}
+	for _, row := range rows {
+		s, ok := lab.Find(row[1])
+		if !ok {
+			t.Errorf("there is no scenario %s", row[1])
+			continue
 		}
-		for _, row := range rows {
-			s, ok := lab.Find(row[1])
-			if !ok {
-				t.Errorf("%s: there is no scenario %s", page, row[1])
-				continue
-			}
-			doesHarm := slices.Contains(s.Predicted, lab.LostUpdate) || slices.Contains(s.Predicted, lab.HeldForEver)
-			if !doesHarm {
-				t.Errorf("%s: %s: got the anomalies %v, want a lost update or a lock that is never freed", page, s.Name, s.Predicted)
-			}
+		doesHarm := slices.Contains(s.Predicted, lab.LostUpdate) || slices.Contains(s.Predicted, lab.HeldForEver)
+		if !doesHarm {
+			t.Errorf("%s: got the anomalies %v, want a lost update or a lock that is never freed", s.Name, s.Predicted)
 		}
 	}
 }
