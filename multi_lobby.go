@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/multiwait"
 )
 
@@ -50,8 +51,8 @@ func (v *visit) blocker() (key string, blocked bool) {
 	return key, true
 }
 
-// await returns when v is admitted. That is at the latest at the time until on c's clock, or when ctx is
-// done or c is closed.
+// await returns when v is admitted, which is at the latest at the time until on c's clock. It returns
+// without admission when ctx is done or c is closed.
 func (v *visit) await(ctx context.Context, c *Client, until time.Duration) {
 	ctx, stop := c.whileOpen(ctx)
 	defer stop()
@@ -63,9 +64,12 @@ func (v *visit) await(ctx context.Context, c *Client, until time.Duration) {
 		case <-ctx.Done():
 		}
 		timer.Stop()
+		if ctx.Err() != nil {
+			return
+		}
 
 		v.lobby.mu.Lock()
-		if ctx.Err() != nil || c.now().At >= until {
+		if c.now().At >= until {
 			v.lobby.rule.Admit(&v.Visit)
 		} else {
 			v.lobby.rule.Tolerate(&v.Visit)
@@ -73,6 +77,51 @@ func (v *visit) await(ctx context.Context, c *Client, until time.Duration) {
 		admitted = v.Admitted
 		v.lobby.mu.Unlock()
 	}
+}
+
+func (v *visit) hasRival() bool {
+	v.lobby.mu.Lock()
+	defer v.lobby.mu.Unlock()
+	return v.Rival
+}
+
+// holder returns one of v's keys and its holder, as other visits have noted. Otherwise held is nil.
+func (v *visit) holder() (key string, held *HeldError) {
+	v.lobby.mu.Lock()
+	defer v.lobby.mu.Unlock()
+	return v.lobby.rule.Holder(&v.Visit)
+}
+
+// noteHolder records who holds key, for the errors of visits that end before they ask the store.
+func (v *visit) noteHolder(key string, held *HeldError) {
+	v.lobby.mu.Lock()
+	defer v.lobby.mu.Unlock()
+	v.lobby.rule.NoteHolder(key, held)
+}
+
+// noteLeases records that leases hold their keys.
+func (v *visit) noteLeases(leases MultiLease) {
+	for _, l := range leases {
+		k := l.claim
+		k.mu.Lock()
+		left := k.term.Deadline() - k.client.now().At
+		holder := driver.Holder{Claim: k.Claim, Held: true, Left: left, Age: -1}
+		k.mu.Unlock()
+		v.noteHolder(l.Key(), &HeldError{Left: left, Holder: holder})
+	}
+}
+
+// narrow lets v count only on key, until widen is called.
+func (v *visit) narrow(key string) {
+	v.lobby.mu.Lock()
+	defer v.lobby.mu.Unlock()
+	v.lobby.rule.Narrow(&v.Visit, key)
+}
+
+func (v *visit) widen() {
+	v.lobby.mu.Lock()
+	defer v.lobby.mu.Unlock()
+	v.lobby.rule.Widen(&v.Visit)
 }
 
 func (v *visit) leave() {

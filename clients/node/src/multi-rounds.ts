@@ -66,7 +66,7 @@ export class Rounds {
     try {
       if (!visit.admitted) await this.#awaitAdmission(visit);
 
-      const takes = this.parts.map((part, i) => () => this.#takeInOrder(part, i, visit.rival));
+      const takes = this.parts.map((part, i) => () => this.#takeInOrder(part, i, visit));
       const all = await acquireAll(takes, waitMs, { elapsed: this.#elapsed, onFailure: () => this.#giveBack(0) });
       leaveAfter(all, lobby, visit);
       return all;
@@ -92,8 +92,8 @@ export class Rounds {
   }
 
   /** Returns the lease of part i. The rounds precede the first part, also if the multi starts over. */
-  async #takeInOrder(part: Part, i: number, rival: boolean): Promise<RenewedLease> {
-    if (i === 0 && this.parts.length > 1) await this.#runRounds(rival);
+  async #takeInOrder(part: Part, i: number, visit: Visit): Promise<RenewedLease> {
+    if (i === 0 && this.parts.length > 1) await this.#runRounds(visit);
 
     let lease = this.#held[i];
     this.#held[i] = undefined;
@@ -105,8 +105,8 @@ export class Rounds {
   }
 
   /** Ends with all leases in #held, or with the first few if the multi must take the rest in order. */
-  async #runRounds(rival: boolean): Promise<void> {
-    const past = { keys: this.parts.length, rival, turns: 0, afterTurn: false, lastTurnMs: 0 };
+  async #runRounds(visit: Visit): Promise<void> {
+    const past = { keys: this.parts.length, rival: visit.rival, turns: 0, afterTurn: false, lastTurnMs: 0 };
     for (let number = 1; ; number++) {
       const outcome = await this.#tryAll();
       const missing = this.#held.indexOf(undefined);
@@ -122,7 +122,7 @@ export class Rounds {
         await this.#giveBack(0);
         await this.#sleep(Math.random() * limitMs);
       } else {
-        past.lastTurnMs = await this.#queue(part, missing, limitMs);
+        past.lastTurnMs = await this.#queue(part, missing, limitMs, visit);
         past.turns++;
       }
     }
@@ -151,16 +151,18 @@ export class Rounds {
   }
 
   /** Waits for part i, and returns how long that took. It keeps the earlier locks for at most keepMs. */
-  async #queue(part: Part, i: number, keepMs: number): Promise<number> {
+  async #queue(part: Part, i: number, keepMs: number, visit: Visit): Promise<number> {
     await this.#giveBack(keepMs > 0 ? i : 0);
     let givenBack: Promise<void> | undefined;
     const timer = keepMs > 0 ? setTimeout(() => void (givenBack = this.#giveBack(0)), keepMs) : undefined;
 
     const began = this.#elapsed();
+    this.call.lobby.narrow(visit, part.key);
     try {
       this.#held[i] = await part.take(began, "hidden");
       return this.#elapsed() - began;
     } finally {
+      this.call.lobby.widen(visit);
       clearTimeout(timer);
       await givenBack; // Otherwise the next round would find those keys held.
     }

@@ -77,6 +77,8 @@ export class Visit {
   rival = false;
   /** How many admitted visits it tolerates on each key. */
   tolerated = 0;
+  /** The keys on which it does not count: see Lobby.narrow. */
+  spared: string[] = [];
   /** Called if the departure of another visit admits it. */
   wake?: () => void;
 
@@ -125,12 +127,30 @@ export class Lobby {
     }
   }
 
-  /** Removes visit, and admits those that it has blocked, the oldest of each key first. */
+  /** Records that visit queues for key. Until widen is called, it blocks nobody on its other keys. */
+  narrow(visit: Visit, key: string): void {
+    visit.spared = visit.keys.filter((other) => other !== key);
+    this.#vacate(visit.spared);
+  }
+
+  /** Lets visit count on all its keys again. */
+  widen(visit: Visit): void {
+    for (const key of visit.spared) this.#demand(key).admitted++;
+    visit.spared = [];
+  }
+
+  /** Removes visit. */
   leave(visit: Visit): void {
     this.admit(visit);
-    for (const key of visit.keys) this.#demand(key).admitted--;
+    this.widen(visit);
+    this.#vacate(visit.keys);
+  }
 
-    for (const key of visit.keys) {
+  /** Takes one admitted visit off keys, and admits those that it has blocked, the oldest of each key first. */
+  #vacate(keys: string[]): void {
+    for (const key of keys) this.#demand(key).admitted--;
+
+    for (const key of keys) {
       const demand = this.#demand(key);
       for (const next of demand.waiting) {
         if (demand.admitted > next.tolerated) break; // Later visits tolerate no more rivals.

@@ -31,7 +31,7 @@ for (const { name, steps, rivals } of cases.lobbies) {
     for (const step of steps) {
       if (step.do === "enter") visits.set(step.visit, Object.assign(new Visit(step.keys), { wake: () => awake.add(step.visit) }));
       const visit = visits.get(step.visit);
-      lobby[step.do](visit);
+      lobby[step.do](visit, step.key);
       if (visit.admitted) awake.add(step.visit);
       if (step.do === "leave") visits.delete(step.visit);
       assert.equal(names((each) => awake.has(each)), step.admitted);
@@ -93,6 +93,16 @@ test("a multi without a limit insists after three turns, and then holds no later
   assert.deepEqual([await waitsFor("b"), await waitsFor("c"), await waitsFor("a"), await waitsFor("b")], ["", "", "", "a"]);
   await serve(s, "", 100);
   assert.equal((await outcome)[0], "done");
+});
+
+test("queued multis do not delay one on free keys", async (t) => {
+  const s = stage(t);
+  const queued = times(4, () => s.outcome(multiOf(s.client, "abc").acquire()));
+  await serve(s, "a", 4500);
+  const free = s.outcome(multiOf(s.client, "bc").run(() => {}));
+  assert.equal(await Promise.race([free.then(([how]) => how), serve(s, "a", 100).then(() => "waiting")]), "done");
+  s.status = 200;
+  await Promise.all([s.client.close(), serve(s, "", 100), ...queued]);
 });
 
 test("the multis of one client do not compete in the store", async (t) => {

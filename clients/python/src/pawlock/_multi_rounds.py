@@ -150,7 +150,8 @@ class Rounds:
                 self._raise_if_stopped()
             else:
                 began = _clock.now()
-                self._queue(missing, limit)
+                with self._narrowed(missing):
+                    self._queue(missing, limit)
                 last.last_turn = _clock.now() - began
                 last.turns += 1
 
@@ -177,6 +178,15 @@ class Rounds:
         last.shared = any(holder and holder._shares for holder in blockers)
         last.took = _clock.now() - began
         last.patience_left = self._patient_until - _clock.now()
+
+    @contextmanager
+    def _narrowed(self, i: int) -> Iterator[None]:
+        """Count in the lobby only on lock i. After an exception, the visit ends anyway."""
+        with self._keeper.lobby_mutex:
+            self._keeper.lobby.narrow(self._visit, self._locks[i]._key)
+        yield
+        with self._keeper.lobby_mutex:
+            self._keeper.lobby.widen(self._visit)
 
     def _queue(self, i: int, keep_for: float) -> None:
         """Wait for lock i, and keep the earlier locks for at most keep_for."""

@@ -129,13 +129,26 @@ class Lobby:
             demand.admitted.add(visit)
             demand.waiting.pop(visit, None)
 
-    def leave(self, visit: Visit) -> None:
-        """Remove visit, and admit those that it has blocked, the oldest of each key first."""
+    def narrow(self, visit: Visit, key: str) -> None:
+        """Record that visit queues for key. Until widen is called, it blocks nobody on its other keys."""
+        self._vacate(visit, [other for other in visit.keys if other != key])
+
+    def widen(self, visit: Visit) -> None:
+        """Let visit count on all its keys again."""
         for demand in map(self._demand, visit.keys):
+            demand.admitted.add(visit)
+
+    def leave(self, visit: Visit) -> None:
+        """Remove visit."""
+        self._vacate(visit, visit.keys)
+
+    def _vacate(self, visit: Visit, keys: list[str]) -> None:
+        """Take visit off keys, and admit those that it has blocked, the oldest of each key first."""
+        for demand in map(self._demand, keys):
             demand.admitted.discard(visit)
             demand.waiting.pop(visit, None)
 
-        for key in visit.keys:
+        for key in keys:
             demand = self._demand(key)
             for later in list(demand.waiting):
                 if len(demand.admitted) > later.tolerated:  # The visits behind it tolerate no more rivals.
