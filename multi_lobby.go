@@ -37,6 +37,9 @@ func (b *lobby) enter(ctx context.Context, m *Multi) *visit {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.rule.Enter(&v.Visit)
+	if m.client.traits.WaitersHoldBack { // the store would not know that v waits
+		b.rule.Admit(&v.Visit)
+	}
 	return v
 }
 

@@ -61,6 +61,11 @@ type Traits struct {
 	// back. A pawl.Multi then takes its keys in order from the start, and holds the earlier ones while
 	// it waits.
 	CostlyWrites bool
+
+	// WaitersHoldBack says that a client with a queued claim keeps away from a key whose holder the store
+	// has lost. A waiting pawl.Multi then always queues, and neither pauses nor waits in its process.
+	// Package record sets it.
+	WaitersHoldBack bool
 }
 
 // TooLong returns the error for a field whose value exceeds t.MaxTTL. It adds t.MaxTTLHint to why.

@@ -4,7 +4,7 @@ import { Cancellation } from "./cancellation.js";
 import { stopwatch } from "./clock.js";
 import { LockHeldError } from "./errors.js";
 import type { RenewedLease } from "./lease.js";
-import { BRIEF, hasCostlyWrites, type Lobby, nextStep, patience, type Round, Visit } from "./multi-wait.js";
+import { BRIEF, hasCostlyWrites, type Lobby, mustQueue, nextStep, patience, type Round, Visit } from "./multi-wait.js";
 import { acquireAll, type Leases } from "./multi.js";
 import { sharers } from "./protocol.js";
 import type { Reporter } from "./reporter.js";
@@ -44,6 +44,7 @@ export interface Call {
 export class Rounds {
   readonly #elapsed = stopwatch();
   readonly #patienceMs: number;
+  readonly #mustQueue: boolean;
   /** Has an element for each part. These leases are hidden from the observer. */
   readonly #held: (RenewedLease | undefined)[];
   /** The keys whose wait the observer has seen begin, but not end. */
@@ -51,6 +52,7 @@ export class Rounds {
 
   constructor(private readonly parts: Part[], private readonly call: Call) {
     this.#patienceMs = patience(call.shortestWaitMs);
+    this.#mustQueue = mustQueue(call.server.storeName);
     this.#held = parts.map(() => undefined);
   }
 
@@ -63,6 +65,7 @@ export class Rounds {
 
     const visit = new Visit(this.parts.filter(({ exclusive }) => exclusive).map(({ key }) => key));
     lobby.enter(visit);
+    if (this.#mustQueue) lobby.admit(visit);
     try {
       if (!visit.admitted) await this.#awaitAdmission(visit);
 
@@ -106,7 +109,7 @@ export class Rounds {
 
   /** Ends with all leases in #held, or with the first few if the multi must take the rest in order. */
   async #runRounds(visit: Visit): Promise<void> {
-    const past = { keys: this.parts.length, rival: visit.rival, turns: 0, afterTurn: false, lastTurnMs: 0 };
+    const past = { keys: this.parts.length, rival: visit.rival, mustQueue: this.#mustQueue, turns: 0, afterTurn: false, lastTurnMs: 0 };
     for (let number = 1; ; number++) {
       const outcome = await this.#tryAll();
       const missing = this.#held.indexOf(undefined);

@@ -18,6 +18,14 @@ export function hasCostlyWrites(storeName: string): boolean {
   return /^(the store )?(kubernetes|s3)(:|$)/.test(storeName);
 }
 
+/**
+ * Reports whether a multi must neither pause nor wait in the lobby. If SQL, NATS, Kubernetes or S3 loses a lock, only clients with
+ * a place in its queue keep away from the holder. A shared server may use any of them.
+ */
+export function mustQueue(storeName: string): boolean {
+  return !/^(the store )?(redis|redlock|valkey|etcd|zk|file|mem)|^Redis at |^the MemoryClient$/.test(storeName);
+}
+
 /** A round of concurrent tries that did not get all keys. */
 export interface Round {
   keys: number;
@@ -31,6 +39,8 @@ export interface Round {
   failed: boolean;
   /** The lobby admitted the multi although another multi of its client uses one of its keys. */
   rival: boolean;
+  /** See the function mustQueue. */
+  mustQueue: boolean;
   /** How often the multi has queued so far. */
   turns: number;
   /** The round began with the key for which the multi had queued. */
@@ -60,7 +70,7 @@ export function nextStep(round: Round): Step {
   if (oneBusyKeyAtFirst) return { action: "queue", limitMs: round.rival ? BRIEF : 0 };
 
   const hasTriedEnough = round.number * round.keys >= MOST_TRIES || round.patienceLeftMs <= 0;
-  if (round.shared || hasTriedEnough) return { action: "queue", limitMs: 0 };
+  if (round.mustQueue || round.shared || hasTriedEnough) return { action: "queue", limitMs: 0 };
 
   const roundTrip = Math.max(round.tookMs, 1);
   return { action: "pause", limitMs: Math.min(PAUSE_TRIPS * roundTrip, BRIEF, round.patienceLeftMs) };

@@ -7,8 +7,8 @@ import { URL } from "node:url";
 
 import { LockHeldError, MemoryClient, PawlError } from "pawlock";
 
-import { hasCostlyWrites, Lobby, nextStep, patience, storeName, Visit } from "./internals.mjs";
-import { stage, times } from "./stage.mjs";
+import { hasCostlyWrites, Lobby, multiWait, mustQueue, nextStep, patience, storeName, Visit } from "./internals.mjs";
+import { stage as sharedServer, times } from "./stage.mjs";
 
 const cases = JSON.parse(readFileSync(new URL("../../testdata/multi-wait.json", import.meta.url), "utf8"));
 
@@ -18,6 +18,11 @@ test("the patience is half of the limit, and has a limit itself", () => {
 
 test("the stores whose writes are costly", () => {
   for (const [url, costly] of Object.entries(cases.costlyWrites)) assert.equal(hasCostlyWrites(storeName(url)), costly, url);
+});
+
+test("the stores on which a multi must queue", () => {
+  for (const [url, must] of Object.entries(cases.mustQueue)) assert.equal(mustQueue(storeName(url)), must, url);
+  for (const name of ["Redis at localhost:6379", "the MemoryClient"]) assert.equal(mustQueue(name), false, name);
 });
 
 for (const { name, round, action, limitMs } of cases.rounds) {
@@ -41,6 +46,12 @@ for (const { name, steps, rivals } of cases.lobbies) {
     for (const visit of visits.values()) lobby.leave(visit);
     assert.equal(lobby.size, 0);
   });
+}
+
+/** Stands for a store such as Redis, on which a multi may pause and wait in the lobby. */
+function stage(t) {
+  t.mock.method(multiWait, "mustQueue", () => false);
+  return sharedServer(t);
 }
 
 const multiOf = (client, keys, options) => client.multi([...keys].map((key) => client.mutex(key)), options);
@@ -95,10 +106,21 @@ test("a multi without a limit insists after three turns, and then holds no later
   assert.equal((await outcome)[0], "done");
 });
 
+test("on a shared server, a multi neither pauses nor waits in the lobby", async (t) => {
+  const s = sharedServer(t);
+  t.mock.method(Math, "random", () => 0.99);
+  const first = multiOf(s.client, "ab").acquire();
+  await serve(s, "", 100);
+  const second = multiOf(s.client, "ab").run(() => {});
+  await serve(s, "ab", 30);
+  assert.deepEqual(s.open.map(({ key, wait_ms }) => [key, wait_ms > 0]), [["a", true]]);
+  await Promise.all([(await first).release(), second, serve(s, "", 100)]);
+});
+
 test("queued multis do not delay one on free keys", async (t) => {
   const s = stage(t);
   const queued = times(4, () => s.outcome(multiOf(s.client, "abc").acquire()));
-  await serve(s, "a", 4500);
+  await serve(s, "a", 300);
   const free = s.outcome(multiOf(s.client, "bc").run(() => {}));
   assert.equal(await Promise.race([free.then(([how]) => how), serve(s, "a", 100).then(() => "waiting")]), "done");
   s.status = 200;

@@ -12,7 +12,7 @@ from ._errors import AbortedError, LockHeldError, LockLostError, PawlError
 from ._events import AcquireEvents
 from ._lease import Lease
 from ._lock import Lock
-from ._multi_wait import BRIEF, Round, Visit, next_step, patience
+from ._multi_wait import BRIEF, Round, Visit, must_queue, next_step, patience
 from ._turns import Abort, Turn, at_once
 from ._values import Holder
 
@@ -38,6 +38,7 @@ class Rounds:
         self._locks, self._nested, self._claim_for = locks, nested, claim_for
         self._keeper = locks[0]._kind.keeper()
         self._patient_until = _clock.now() + patience(wait)
+        self._must_queue = must_queue(locks[0]._kind.server.store_name)
         self._visit = Visit([lock._key for lock in locks if lock._kind.shares == 1])
 
         self._held: dict[int, Lease] = {}  # by the lock's index. The observer does not know these leases.
@@ -90,6 +91,8 @@ class Rounds:
         visit, lobby = self._visit, self._keeper.lobby
         with self._keeper.lobby_mutex:
             lobby.enter(visit)
+            if self._must_queue:
+                lobby.admit(visit)
             blocker = None if visit.admitted else lobby.blocker(visit)
         if blocker is None:
             return
@@ -130,7 +133,7 @@ class Rounds:
 
     def _run_rounds(self) -> None:
         """End with all leases in _held, or with the first few if the multi must take the rest in order."""
-        last = Round(len(self._locks), rival=self._visit.rival)
+        last = Round(len(self._locks), rival=self._visit.rival, must_queue=self._must_queue)
         while True:
             self._try_all(last)
             missing = next((i for i in range(last.keys) if i not in self._held), None)

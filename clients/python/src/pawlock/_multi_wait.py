@@ -28,6 +28,15 @@ def has_costly_writes(store_name: str) -> bool:
     return re.match(r"(the store )?(kubernetes|s3)(:|$)", store_name) is not None
 
 
+def must_queue(store_name: str) -> bool:
+    """Report whether a multi must neither pause nor wait in the lobby.
+
+    If SQL, NATS, Kubernetes or S3 loses a lock, only clients with a place in its queue keep away from the
+    holder. A shared server may use any of them.
+    """
+    return re.match(r"(the store )?(redis|redlock|valkey|etcd|zk|file|mem)", store_name) is None
+
+
 @dataclass
 class Round:
     """A round of tries that did not get all keys."""
@@ -38,6 +47,7 @@ class Round:
     shared: bool = False  # Shares hold one of the busy keys.
     failed: bool = False  # A try ended in an error other than a busy key.
     rival: bool = False  # The lobby admitted the multi although another one uses one of its keys.
+    must_queue: bool = False  # See the function must_queue.
     turns: int = 0  # how often the multi has queued so far
     after_turn: bool = False  # The round began with the key for which the multi had queued.
     last_turn: float = 0  # how long it waited for that key
@@ -68,7 +78,7 @@ def next_step(last: Round) -> Step:
         return Step("queue", BRIEF if last.rival else 0)
 
     has_tried_enough = last.number * last.keys >= MOST_TRIES or last.patience_left <= 0
-    if last.shared or has_tried_enough:
+    if last.must_queue or last.shared or has_tried_enough:
         return Step("queue")
 
     round_trip = max(last.took, 0.001)
