@@ -53,7 +53,7 @@ func gitRepository(t *testing.T) string {
 func TestNpmInstallsFromAGitURL(t *testing.T) {
 	t.Parallel()
 	testserver.Require(t, "node", "node", "npm")
-	app, install := t.TempDir(), change(t, blocks(t, "start/node.md", "sh", "npm install git")[0], documentedRepository, gitRepository(t))
+	app, install := t.TempDir(), change(t, blocks(t, "reference/node.md", "sh", "npm install git")[0], documentedRepository, gitRepository(t))
 	inApp := func(name string, args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(t.Context(), name, args...)
 		cmd.Dir, cmd.Env = app, append(os.Environ(), "npm_config_prefer_offline=true", "npm_config_audit=false", "npm_config_update_notifier=false")
@@ -105,7 +105,7 @@ func TestTheNewestNpmRunsTheFirstInstallCommands(t *testing.T) {
 
 func TestPipInstallsFromAGitURL(t *testing.T) {
 	t.Parallel()
-	install := change(t, blocks(t, "start/python.md", "sh", `python3 -m pip install "git`)[0], documentedRepository, gitRepository(t))
+	install := change(t, blocks(t, "reference/python.md", "sh", `python3 -m pip install "git`)[0], documentedRepository, gitRepository(t))
 	cmd := exec.CommandContext(t.Context(), "bash", "-ec", `"$0" -m venv --without-pip --system-site-packages venv; . venv/bin/activate
 		`+install+`python3 -c 'import pawlock
 with pawlock.Client("mem://").mutex("k") as lease: print("updating with token", lease.token, pawlock.__file__)'`, testserver.Conda(t, "python", "python"))
