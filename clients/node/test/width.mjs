@@ -1,4 +1,5 @@
 // Times each kind of lock while many others are held: width.mjs URL HELD. It prints lines of a figure and its unit.
+import console from "node:console";
 import { argv, resourceUsage } from "node:process";
 import { performance } from "node:perf_hooks";
 
