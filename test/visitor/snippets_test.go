@@ -64,6 +64,7 @@ func TestTheGuidesQuoteTheirExamples(t *testing.T) {
 	for _, c := range []struct{ page, lang, example string }{
 		{"leader.md", "go", "leader/main.go"},
 		{"cron.md", "ini", "nightly/nightly.service"},
+		{"cron.md", "systemd", "nightly/nightly.timer"},
 		{"cron.md", "yaml", "nightly/manifests.yaml"},
 		{"leader.md", "ini", "standby/worker.service"},
 	} {

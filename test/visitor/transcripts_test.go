@@ -28,7 +28,8 @@ func TestTheTranscriptsShowRealOutput(t *testing.T) {
 		t.Fatal(err)
 	}
 	transcripts := make(map[string][]block)
-	for _, page := range []string{"guides/troubleshooting.md", "guides/commands.md", "guides/cron.md", "reference/signals.md", "reference/configuration.md", "reference/doctor.md"} {
+	for page := range strings.FieldsSeq(`guides/troubleshooting.md guides/commands.md guides/cron.md guides/kinds.md
+		reference/signals.md reference/configuration.md reference/doctor.md guides/redis-production.md stores/postgresql.md`) {
 		for _, b := range blocks(read(t, "../..", "docs/"+page)) {
 			if b.lang == "console" {
 				transcripts[b.mark] = append(transcripts[b.mark], b)
@@ -55,6 +56,19 @@ func TestTheTranscriptsShowRealOutput(t *testing.T) {
 		"a deploy that starts a server": func(in *incident) { // the server lives as long as the test's files
 			in.script("deploy.sh", "while [ -e deploy.sh ]; do sleep 0.2; done >/dev/null 2>&1 &")
 		},
+		"a server that stays": func(in *incident) {
+			in.script("deploy.sh", "tail -f /dev/null >/dev/null 2>&1 & echo $! >server.pid")
+			in.t.Cleanup(func() { _ = exec.Command("sh", "-c", `kill "$(cat "$0"/server.pid)"`, in.home).Run() })
+		},
+		"a flush during a deploy": func(in *incident) {
+			in.script("deploy.sh", `redis-cli -u "$PAWL_URL" FLUSHALL >/dev/null; exec sleep 120`)
+		},
+		"an hourly report": func(*incident) {},
+		"PostgreSQL without fsync": func(in *incident) {
+			testserver.Require(in.t, "postgres", "psql")
+			in.url = "postgres://postgres@" + testserver.StartPostgres(in.t).Addr + "/postgres"
+			in.enter(`pawl sql --dialect postgres | psql "$PAWL_URL"`) // StartPostgres has turned fsync off
+		},
 		"a deleted key": func(in *incident) {
 			in.script("import.sh", `redis-cli -u "$PAWL_URL" FLUSHALL >/dev/null; exec sleep 120`)
 		},
@@ -68,6 +82,7 @@ func TestTheTranscriptsShowRealOutput(t *testing.T) {
 				t.Fatal("no page has a transcript of this incident")
 			}
 			in := &incident{t: t, bin: bin, home: t.TempDir(), addr: testserver.StartRedis(t, testserver.RedisOptions{}).Addr}
+			in.url = "redis://" + in.addr
 			cause(in)
 			for _, b := range shown {
 				in.replay(b)
@@ -83,12 +98,13 @@ func TestTheTranscriptsShowRealOutput(t *testing.T) {
 type incident struct {
 	t               *testing.T
 	bin, home, addr string
+	url             string // of the store
 	exitCode        int    // of the last command
 	holder          string // the last holder ID that a command has printed
 }
 
 func (in *incident) env() []string {
-	return []string{"PATH=" + in.bin + ":" + os.Getenv("PATH"), "HOME=" + in.home, "PAWL_URL=redis://" + in.addr}
+	return []string{"PATH=" + in.bin + ":" + os.Getenv("PATH"), "HOME=" + in.home, "PAWL_URL=" + in.url}
 }
 
 func (in *incident) script(name, commands string) { in.write(name, "#!/bin/sh\n"+commands+"\n") }
@@ -159,6 +175,7 @@ func (in *incident) enter(command string) string {
 func mask(output string) string {
 	for _, part := range []struct{ pattern, with string }{
 		{`\S+ pid \d+`, "PROCESS"},
+		{`\(pid \d+`, "(PID"},
 		{holderID, "ID"},
 		{`"seq":\d+,"time":"[^"]+"`, "WHEN"},
 		{`\b\d{16}\b`, "TOKEN"},
