@@ -41,14 +41,20 @@ def time_each_kind():
             cycle(name, lock)
 
 
+async def for_each(call, items):
+    """Run 200 calls at a time, because each task beyond the request caps needs a thread."""
+    results = []
+    for first in range(0, len(items), 200):
+        results += await asyncio.gather(*map(call, items[first : first + 200]))
+    return results
+
+
 async def main():
     with timed("s/acquire-all"):
-        leases = await asyncio.gather(
-            *(client.mutex(f"held/{i}").acquire_async() for i in range(int(sys.argv[2])))
-        )
+        leases = await for_each(lambda i: client.mutex(f"held/{i}").acquire_async(), range(int(sys.argv[2])))
     await asyncio.to_thread(time_each_kind)
     with timed("s/release-all"):
-        await asyncio.gather(*(lease.release_async() for lease in leases))
+        await for_each(lambda lease: lease.release_async(), leases)
 
 
 cycle("warm-up", client.mutex)
