@@ -36,7 +36,7 @@ func (b *backend) authenticate() {
 // ready waits until the session is authenticated. No request may be sent before that.
 func (b *backend) ready(ctx context.Context) error {
 	err := b.login.wait(ctx, b.stop)
-	if err == errNotLoggedIn { // other errors are explained already
+	if errors.Is(err, errNotLoggedIn) { // other errors are explained already
 		return b.explain(err)
 	}
 	return err
