@@ -79,6 +79,9 @@ func samplesIn(where string, blocks []string) (samples []sample) {
 		})
 	}
 	for _, block := range blocks {
+		if strings.HasPrefix(block, `export PAWL_URL="file://$(mktemp -d)"`) {
+			continue // a demonstration on its own store, which no fault here reaches. Its page's test compares its output
+		}
 		if regexp.MustCompile(`(?m)^[^#\n]*pawl acquire`).MatchString(block) {
 			add(block + "\ntrue") // users add steps
 			continue
