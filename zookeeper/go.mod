@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/pawlock/pawl v0.0.0-20270108071428-93b95bc0619f
+	github.com/pawlock/pawl v0.0.0-20270108180621-3706fd96e597
 )
 
 replace github.com/pawlock/pawl => ..
