@@ -221,6 +221,8 @@ function Dialog({ name: key, force, holders: wanted, live, say, close }) {
 // afterForce says who gets the key once holder has lost it.
 function afterForce(holder, { page, now }) {
 	const others = page?.holders.filter(c => c.holder != holder.holder) ?? [], first = page?.waiters[0];
+	if (others.length == page?.holders.length) return ""; // it has gone already, so nothing follows
+
 	const granted = `The next client in the queue gets the key ${whenGranted(page, now)}.`;
 	if (!others.length) return granted;
 
