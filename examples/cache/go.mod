@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/examples/cache
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270108180621-3706fd96e597
+	github.com/pawlock/pawl v0.0.0-20270108182523-d7505ba26b1f
 	golang.org/x/sync v0.25.0
 )
 

@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/kubernetes/kubeconfig
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270108180621-3706fd96e597
+	github.com/pawlock/pawl v0.0.0-20270108182523-d7505ba26b1f
 	golang.org/x/term v0.47.0
 	k8s.io/client-go v0.36.8
 	sigs.k8s.io/json v0.0.0-20250730193827-2d320260d730
