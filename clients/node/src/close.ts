@@ -1,7 +1,7 @@
 // Closing a client tells its runs to stop. Each releases its own lock when its work returns.
-import { awaitingLeases } from "./nesting.js";
-import type { Run, Server } from "./server.js";
-import { clearTimeout, setTimeout, testFakesTimers } from "./timers.js";
+import { awaitingLeases } from "./hold/nesting.js";
+import type { Run, Server } from "./requests/server.js";
+import { clearTimeout, setTimeout, testFakesTimers } from "./runtime/timers.js";
 
 const WAIT_FOR_RUNS = 5000;
 

@@ -1,6 +1,6 @@
 import { UnavailableError } from "./errors.js";
-import type { RenewedLease } from "./lease.js";
-import type { Server } from "./server.js";
+import type { RenewedLease } from "./hold/lease.js";
+import type { Server } from "./requests/server.js";
 import type { Lease, Lock } from "./types.js";
 
 /** Campaigns for lock, and calls work each time it wins. Returns once work finishes without losing the lock. */

@@ -1,15 +1,15 @@
 // A multi that waits with empty hands. It does what multi-wait.ts decides.
-import { onAbort } from "./abort.js";
-import { Cancellation } from "./cancellation.js";
-import { stopwatch } from "./clock.js";
+import { onAbort } from "./runtime/abort.js";
+import { Cancellation } from "./runtime/cancellation.js";
+import { stopwatch } from "./runtime/clock.js";
 import { LockHeldError } from "./errors.js";
-import type { RenewedLease } from "./lease.js";
-import { BRIEF, hasCostlyWrites, type Lobby, mustQueue, nextStep, patience, type Round, Visit } from "./multi-wait.js";
+import type { RenewedLease } from "./hold/lease.js";
+import { BRIEF, hasCostlyWrites, type Lobby, mustQueue, nextStep, patience, type Round, Visit } from "./rules/multi-wait.js";
 import { acquireAll, type Leases } from "./multi.js";
-import { sharers } from "./protocol.js";
-import type { Reporter } from "./reporter.js";
-import type { Server } from "./server.js";
-import { clearTimeout, setTimeout, sleep } from "./timers.js";
+import { sharers } from "./store/protocol.js";
+import type { Reporter } from "./observe/reporter.js";
+import type { Server } from "./requests/server.js";
+import { clearTimeout, setTimeout, sleep } from "./runtime/timers.js";
 
 /**
  * How a multi requests one of its locks:

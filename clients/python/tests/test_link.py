@@ -18,7 +18,7 @@ UPGRADED = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\r\n"
 class Protocol(unittest.TestCase):
     def setUp(self):
         self.now = 0
-        clock = mock.patch("pawlock._clock.now", lambda: self.now)
+        clock = mock.patch("pawlock._runtime._clock.now", lambda: self.now)
         clock.start()
         self.addCleanup(clock.stop)
         ours, self.server = socket.socketpair()
@@ -149,7 +149,7 @@ class Protocol(unittest.TestCase):
 
         self.upgrade()
         eventually(lambda: not self.link._reading.locked())
-        with mock.patch("pawlock._workers.start"):  # The reader would write too.
+        with mock.patch("pawlock._runtime._workers.start"):  # The reader would write too.
             self.assertEqual(asyncio.run(send_three()), 2)
         self.assertEqual([self.lines.readline()[:2] for _ in range(3)], [b"2 ", b"3 ", b"4 "])
 

@@ -4,8 +4,8 @@ import threading
 import unittest
 from unittest import mock
 
-from pawlock import _native
-from pawlock._warnings import Warnings
+from pawlock._runtime import _native
+from pawlock._runtime._warnings import Warnings
 
 
 class Exit(unittest.TestCase):

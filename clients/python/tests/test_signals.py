@@ -28,7 +28,7 @@ def ring(*_, **__):
 class TimeLimit(Stage):
     def setUp(self):
         super().setUp()
-        self.patch("pawlock._claim.Claim._withdraw_later")
+        self.patch("pawlock._acquire._claim.Claim._withdraw_later")
         self.addCleanup(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, on_time_limit))
 
     def assert_arrives(self, call, *args):
@@ -103,7 +103,7 @@ class TimeLimit(Stage):
 
         with contextlib.closing(sqlite3.connect(":memory:")) as db, self.client.mutex("k") as lease:
             db.execute(fence_table("sqlite"))
-            with mock.patch("pawlock._cursors.returns_row", lambda sql: not sql.startswith("SELECT")):
+            with mock.patch("pawlock._sql._cursors.returns_row", lambda sql: not sql.startswith("SELECT")):
                 self.assert_arrives(lease.fence, db.cursor(Cursor), "sqlite")
 
     def test_it_passes_through_a_write_on_the_link_whose_outcome_is_then_unknown(self):

@@ -14,8 +14,8 @@ from unittest import mock
 
 from stage import HUNG, Stage, eventually
 
-from pawlock import _workers
-from pawlock._calls import Call, _Mailbox
+from pawlock._aio._calls import Call, _Mailbox
+from pawlock._runtime import _workers
 
 
 def idle_threads():
@@ -33,8 +33,8 @@ class Workers(Stage):
 
     def setUp(self):
         super().setUp()
-        self.patch("pawlock._workers._idle", {})
-        self.patch("pawlock._workers.IDLE_FOR", 2 * HUNG)
+        self.patch("pawlock._runtime._workers._idle", {})
+        self.patch("pawlock._runtime._workers.IDLE_FOR", 2 * HUNG)
         self.addCleanup(self.end_threads)
 
     def end_threads(self):
@@ -67,7 +67,7 @@ class Workers(Stage):
         self.assertIs(in_worker(), latest)
 
     def test_an_idle_thread_exits(self):
-        self.patch("pawlock._workers.IDLE_FOR", 0.01)
+        self.patch("pawlock._runtime._workers.IDLE_FOR", 0.01)
         thread = in_worker()
         eventually(lambda: not thread.is_alive())
         self.assertIsNot(in_worker(), thread)
@@ -90,7 +90,7 @@ class Workers(Stage):
         variable.set("caller")
         for inherits, want in [(0, "empty"), (1, "caller")]:
             eventually(idle_threads)
-            with mock.patch("pawlock._workers.sys", wraps=sys) as system:
+            with mock.patch("pawlock._runtime._workers.sys", wraps=sys) as system:
                 system.flags = mock.Mock(thread_inherit_context=inherits)
                 self.assertEqual(in_worker(variable.get), want)
 
@@ -101,7 +101,7 @@ class Workers(Stage):
 
     def test_no_thread_is_reused_beside_greenlets_or_while_python_exits(self):
         idle = self.idle_thread()
-        for condition in ["pawlock._native.green", "sys.is_finalizing"]:
+        for condition in ["pawlock._runtime._native.green", "sys.is_finalizing"]:
             with mock.patch(condition, return_value=True):
                 thread = in_worker()
             self.assertIsNot(thread, idle)
@@ -119,7 +119,7 @@ class Workers(Stage):
 class Processes(unittest.TestCase):
     PRELUDE = """
 import asyncio, atexit, os, time, pawlock
-from pawlock import _workers
+from pawlock._runtime import _workers
 _workers.IDLE_FOR = 3600
 os.environ.pop("PAWL_TEST_SERVER", None)  # The private server would warn of it.
 client = pawlock.Client("mem://")

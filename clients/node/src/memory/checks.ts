@@ -2,8 +2,8 @@
 import { inspect } from "node:util";
 
 import { PawlError } from "../errors.js";
-import { periodOf } from "../period.js";
-import type { ClaimFields } from "../store.js";
+import { periodOf } from "../store/period.js";
+import type { ClaimFields } from "../store/store.js";
 
 export const UNLIMITED = 2 ** 31 - 1;
 

@@ -1,6 +1,6 @@
 // The granting rule of internal/rule/line.go and internal/backlog/queue.go, for one key.
-import type { Cancellation } from "../cancellation.js";
-import { clearTimeout, setTimeout } from "../timers.js";
+import type { Cancellation } from "../runtime/cancellation.js";
+import { clearTimeout, setTimeout } from "../runtime/timers.js";
 import type { Notice } from "../types.js";
 import { storeTime } from "./clock.js";
 

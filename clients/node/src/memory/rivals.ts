@@ -1,5 +1,5 @@
 import { LockHeldError } from "../errors.js";
-import type { RenewedLease } from "../lease.js";
+import type { RenewedLease } from "../hold/lease.js";
 
 const PATIENCE = 1000; // A test that releases its rival soon still sees the waiter get the lock.
 

@@ -1,4 +1,4 @@
-import { now } from "../timers.js";
+import { now } from "../runtime/timers.js";
 
 const READING_LIFE = 10_000; // A reading of the server's clock gets old, because clocks drift and are adjusted.
 export const CHECK_LIFE = 60_000; // The check is repeated, because settings change while clients run.

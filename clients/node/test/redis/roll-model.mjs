@@ -9,8 +9,8 @@ import { createInterface } from "node:readline";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
 const load = createRequire(`${process.argv[2]}/index.js`);
-const timers = load("./timers.js");
-const { GoneError, unavailable } = load("./protocol.js");
+const timers = load("./runtime/timers.js");
+const { GoneError, unavailable } = load("./store/protocol.js");
 const { inTime } = load("./redis/request.js");
 const { RollClient } = load("./redis/roll/client.js");
 const { UnknownMaster } = load("./redis/roll/errors.js");

@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 
-from . import _clock, _ctrl_c, _fanout, _native
-from ._claim import Claim
+from ._acquire._claim import Claim
 from ._errors import AbortedError, LockHeldError, LockLostError, PawlError
-from ._events import AcquireEvents
-from ._lease import Lease
+from ._hold._lease import Lease
 from ._lock import Lock
-from ._multi_wait import BRIEF, Round, Visit, must_queue, next_step, patience
-from ._turns import Abort, Turn, at_once
+from ._observe._events import AcquireEvents
+from ._requests._turns import Abort, Turn, at_once
+from ._rules._multi_wait import BRIEF, Round, Visit, must_queue, next_step, patience
+from ._runtime import _clock, _ctrl_c, _fanout, _native
 from ._values import Holder
 
 

@@ -8,9 +8,9 @@ from typing import NamedTuple
 from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge, Histogram
 
 from ._errors import LockHeldError, LockLostError, PawlError
-from ._lease import Lease
+from ._hold._lease import Lease
+from ._observe._store_metrics import StoreMetrics
 from ._observer import Observer
-from ._store_metrics import StoreMetrics
 
 __all__ = ["PrometheusObserver"]
 

@@ -1,7 +1,7 @@
 import { UnavailableError } from "../../errors.js";
-import { describePause, paused } from "../../pause.js";
-import { unavailable } from "../../protocol.js";
-import { now } from "../../timers.js";
+import { describePause, paused } from "../../store/pause.js";
+import { unavailable } from "../../store/protocol.js";
+import { now } from "../../runtime/timers.js";
 import { describe, type Request, Timeout } from "../request.js";
 import type { Pause } from "./member.js";
 

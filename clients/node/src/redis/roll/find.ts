@@ -1,5 +1,5 @@
 // Finds the roll of a master. See redis/internal/roll/find.go.
-import { now } from "../../timers.js";
+import { now } from "../../runtime/timers.js";
 import type { Request } from "../request.js";
 import { throwUnlessOneShard } from "./errors.js";
 import { RECHECK, type Session, type Sessions, SLOTS } from "./sessions.js";

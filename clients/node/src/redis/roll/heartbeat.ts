@@ -1,7 +1,7 @@
 // Keeps a client on its rolls, and takes it off again. See redis/internal/roll/heartbeat.go.
-import { Cancellation } from "../../cancellation.js";
-import { newName } from "../../claim-id.js";
-import { clearInterval, clearTimeout, now, setInterval, setTimeout, testFakesTimers } from "../../timers.js";
+import { Cancellation } from "../../runtime/cancellation.js";
+import { newName } from "../../runtime/claim-id.js";
+import { clearInterval, clearTimeout, now, setInterval, setTimeout, testFakesTimers } from "../../runtime/timers.js";
 import { ignore } from "../library.js";
 import type { Request } from "../request.js";
 import { HEARTBEAT_EVERY, REGISTER_EVERY } from "./member.js";

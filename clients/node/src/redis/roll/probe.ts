@@ -5,7 +5,7 @@
 //
 // The client therefore probes: it opens another connection. It starts the next probe only if the last one is stuck before
 // its TCP handshake, and a stalled server's kernel completes that. See redis/internal/roll/probe.go.
-import { now, sleep } from "../../timers.js";
+import { now, sleep } from "../../runtime/timers.js";
 import type { Probe, RollStore } from "./store.js";
 
 const STALLED_REST = 10_000; // between two probes at a server that accepts connections, but is slow or does not respond

@@ -1,5 +1,5 @@
 // What a client knows of the rolls that it uses. See redis/internal/roll/client.go.
-import type { Cancellation } from "../../cancellation.js";
+import type { Cancellation } from "../../runtime/cancellation.js";
 import { ignore } from "../library.js";
 import { inTime, type Request } from "../request.js";
 import { Ledger } from "./ledger.js";

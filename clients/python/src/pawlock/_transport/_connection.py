@@ -14,7 +14,7 @@ from http.client import HTTPResponse
 from types import ModuleType
 from typing import Any, TypeVar, cast
 
-from .. import _signals
+from .._runtime import _signals
 
 if sys.platform != "win32":
     import posix

@@ -1,0 +1,116 @@
+import { onAbort } from "../runtime/abort.js";
+import { Cancellation } from "../runtime/cancellation.js";
+import { LONGEST_PAUSE } from "./claim.js";
+import { stopwatch } from "../runtime/clock.js";
+import { LockLostError, PawlError, UnavailableError } from "../errors.js";
+import { type ParsedHandle, parseHandle } from "../rules/handle.js";
+import { RenewedLease, usable } from "../hold/lease.js";
+import { ResumeLock } from "../hold/resume-lock.js";
+import { OutageWarning } from "./outage.js";
+import { defaultPause } from "../store/pause.js";
+import { GoneError } from "../store/protocol.js";
+import type { Reporter } from "../observe/reporter.js";
+import { closedError, LOOK_TIMEOUT, retry, type Server } from "../requests/server.js";
+import { sleep } from "../runtime/timers.js";
+
+const PAUSE_POLL = 500;
+
+export interface ResumeSettings {
+  maxHoldMs: number;
+  autoRenew: boolean;
+  /** They end the call, but not the lease. */
+  signals: AbortSignal[];
+}
+
+/** Acquires a handle's resume lock, renews its lock, and returns a lease on it. A failure never releases the lock. */
+export function resume(server: Server, handle: string, label: string, settings: ResumeSettings, reporter?: Reporter): Promise<RenewedLease> {
+  const resumption = new Resumption(server, handle, label, settings);
+  return reporter ? reporter.acquire(resumption.key, () => resumption.run(), 0, settings.signals) : resumption.run();
+}
+
+/** One call of resume. */
+class Resumption {
+  readonly key: string;
+  readonly #parsed: ParsedHandle;
+  readonly #resumeLock: ResumeLock;
+  readonly #ended = new Cancellation();
+
+  constructor(private readonly server: Server, private readonly handle: string, label: string, private readonly settings: ResumeSettings) {
+    this.#parsed = parseHandle(handle);
+    this.key = this.#parsed.key;
+    this.#resumeLock = new ResumeLock(server, this.#parsed, label);
+  }
+
+  /** Rejects if any of the signals aborts, or the client is closed. */
+  async run(): Promise<RenewedLease> {
+    const { signals } = this.settings;
+    for (const signal of signals) signal.throwIfAborted();
+    if (this.server.closing) throw closedError("resume", this.key);
+
+    const lease = this.#outwaitPause().catch(async (error: unknown) => {
+      await this.#resumeLock.release();
+      this.#ended.throwIfAborted();
+      const failure = error instanceof GoneError ? this.#lostError(error) : error;
+      throw failure instanceof PawlError ? Object.assign(failure, { key: this.key }) : failure; // It may have had the resume lock's.
+    });
+
+    const close = (): Promise<unknown> => {
+      this.#ended.abort(closedError("resume", this.key));
+      return lease;
+    };
+    const undos = signals.map((signal) => onAbort(signal, () => this.#ended.abort(signal.reason)));
+    undos.push(this.server.waits.add(close));
+    try {
+      return await lease;
+    } finally {
+      for (const undo of undos) undo();
+    }
+  }
+
+  /** The store says "expired" for any lock of which it has no trace, also for one that was released. */
+  #lostError({ reason, message }: GoneError): LockLostError {
+    if (reason !== "expired") return new LockLostError(message);
+    return new LockLostError(`resume ${JSON.stringify(this.key)}: the lock is no longer held`);
+  }
+
+  /** A pause of Redis refuses the resume lock like any new lock, although the lock itself may have survived. */
+  async #outwaitPause(): Promise<RenewedLease> {
+    const elapsed = stopwatch();
+    const warning = new OutageWarning(this.server);
+    for (;;) {
+      const began = elapsed();
+      const outcome = await retry(() => this.#attemptInTurn());
+      if (outcome instanceof RenewedLease) return outcome;
+      if (elapsed() >= LONGEST_PAUSE) throw outcome;
+
+      warning.noteFailure(outcome, began, 0, elapsed());
+      await this.#resumeLock.renewLockIfFree({ handle: this.handle }, this.#ended);
+      await sleep(Math.min(this.#parsed.ttlMs / 6, PAUSE_POLL), { signal: this.#ended });
+    }
+  }
+
+  /** Returns the lease, or the error of a pause. */
+  async #attemptInTurn(): Promise<RenewedLease | UnavailableError> {
+    try {
+      return await this.server.inTurn(this.server.queues.looks.join(), "resume", this.key, LOOK_TIMEOUT, () => this.#attempt(), this.#ended);
+    } catch (error) {
+      if (error instanceof UnavailableError && defaultPause(error) !== undefined) return error;
+      throw error;
+    }
+  }
+
+  async #attempt(): Promise<RenewedLease> {
+    this.#ended.throwIfAborted();
+    await this.#resumeLock.acquire(LOOK_TIMEOUT, this.#ended);
+
+    const sinceSent = stopwatch();
+    const { left_ms, renew_within_ms } = await this.#resumeLock.renewBefore({ handle: this.handle }, LOOK_TIMEOUT, this.#ended);
+    this.#ended.throwIfAborted();
+    if (sinceSent() >= (usable(left_ms) * 2) / 3) throw new UnavailableError(`resume ${JSON.stringify(this.key)}: the response arrived too late. Try again`);
+
+    const { token, shared, once } = this.#parsed;
+    const { maxHoldMs, autoRenew } = this.settings;
+    const grant = { token, left_ms, renew_within_ms, waited_ms: 0, handle: this.handle.trim() };
+    return new RenewedLease(this.server, this.key, grant, sinceSent, { maxHoldMs, autoRenew, shared, once, label: "", resumeLock: this.#resumeLock });
+  }
+}

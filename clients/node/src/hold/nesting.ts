@@ -1,0 +1,78 @@
+// Detects a caller that waits for a lock which an enclosing `run` holds.
+//
+// AsyncLocalStorage can't distinguish a call that the work awaits from one that it has only started. V8's stack trace can,
+// because it lists the async functions that await the running one. Each `run` therefore awaits its work in its own wrapper
+// function. The wrapper has a unique name only during a check, because error trackers group errors by function name.
+import { DeadlockError, withHolder, withKey } from "../errors.js";
+import type { RenewedLease } from "./lease.js";
+import { callSites } from "../runtime/stack.js";
+import { nextTurn } from "../runtime/timers.js";
+import type { Holder } from "../types.js";
+
+const open = new Map<string, Map<RenewedLease, object>>(); // for each key, its leases and their wrapper functions
+const BLOCK = "pawlockRun";
+const named = <F>(block: F, value: string): F => Object.defineProperty(block, "name", { value });
+
+/** Calls work in a wrapper function, and records that this wrapper holds leases. */
+export async function within<T>(leases: readonly RenewedLease[], work: () => T | PromiseLike<T>): Promise<T> {
+  const block = named(async () => await work(), BLOCK);
+  // A transaction's body runs inside its run, whose wrapper must count again during the commit hooks.
+  const outer = leases.map((lease) => open.get(lease.key)?.get(lease));
+  for (const lease of leases) open.set(lease.key, (open.get(lease.key) ?? new Map<RenewedLease, object>()).set(lease, block));
+  try {
+    return await block();
+  } finally {
+    for (const [i, lease] of leases.entries()) {
+      const blocks = open.get(lease.key);
+      if (outer[i] && blocks?.has(lease)) blocks.set(lease, outer[i]);
+      else blocks?.delete(lease);
+      if (blocks?.size === 0) open.delete(lease.key);
+    }
+  }
+}
+
+/**
+ * Rejects with DeadlockError if the enclosing runs leave no room in a lock that admits `shares` holders. Otherwise it
+ * returns the outermost one's holder, if any holds key.
+ */
+export async function refuseDeadlock(store: unknown, key: string, shares: number, signals: AbortSignal[]): Promise<Holder | undefined> {
+  if (!open.has(key)) return undefined;
+  const leases = await awaitingLeases(() => [...(open.get(key)?.keys() ?? [])]);
+  const around = leases.flatMap((lease) => lease.holdIn(store) ?? []);
+  if (around.length < shares && around.every(({ shared }) => shared)) return around[0]?.holder;
+  for (const signal of signals) signal.throwIfAborted();
+  throw deadlock(key, "an enclosing run holds the lock", around[0]?.holder);
+}
+
+/** Returns the error of a nested read lock whose try has failed. Only a writer in the queue keeps out a reader. */
+export function nestedReadError(key: string, enclosing: Holder): Error {
+  return deadlock(key, "a writer waits for the read lock of an enclosing run", enclosing);
+}
+
+function deadlock(key: string, why: string, holder?: Holder): Error {
+  const message = `acquire ${JSON.stringify(key)}: ${why}, so this call would wait for itself. Use that run's lease instead`;
+  return withHolder(withKey(new DeadlockError(message), key), holder);
+}
+
+/** Returns those of the candidates whose run awaits the caller. */
+export async function awaitingLeases<L extends { key: string }>(candidates: () => L[]): Promise<L[]> {
+  await nextTurn(); // Let the callers reach their awaits, so that they appear in the stack trace.
+  if (!awaitingFunctions().includes(BLOCK)) return [];
+
+  const blockOf = (lease: L): object | undefined => (open.get(lease.key) as Map<object, object> | undefined)?.get(lease);
+  const leases = candidates();
+  const blocks = [...new Set(leases.flatMap((lease) => blockOf(lease) ?? []))];
+
+  // Nothing else runs until the names are restored, so no other stack trace sees them.
+  blocks.forEach((block, i) => named(block, BLOCK + i));
+  const callers = awaitingFunctions();
+  for (const block of blocks) named(block, BLOCK);
+
+  const awaiting = new Set<unknown>(blocks.filter((_, i) => callers.includes(BLOCK + i)));
+  return leases.filter((lease) => awaiting.has(blockOf(lease)));
+}
+
+function awaitingFunctions(): unknown[] {
+  const names = callSites().map((call) => call.getFunctionName());
+  return names.includes("any") ? names.slice(0, names.indexOf("any")) : names; // Promise.any may resolve without this call.
+}

@@ -1,0 +1,136 @@
+// The responses of pawl serve, and the errors that they stand for. See serve/openapi.yaml.
+import { LockHeldError, PawlError, UnavailableError, withHolder } from "../errors.js";
+import { paused } from "./pause.js";
+import type { Answers, Shown } from "./store.js";
+import type { Holder } from "../types.js";
+
+export interface Responses extends Omit<Answers, "force"> {
+  "force-release": object;
+}
+
+const FIELDS: Record<keyof Responses, Record<string, string>> = {
+  acquire: { token: "bigint", left_ms: "number", waited_ms: "number", handle: "string" },
+  renew: { left_ms: "number" },
+  release: {},
+  withdraw: {},
+  ask: {},
+  "force-release": {},
+  lock: { holders: "object" },
+};
+/** Matches the code of an error that a wrong certificate or scheme causes. */
+export const TLS_FAILURE = /CERT|SIGNATURE|^ERR_SSL|^EPROTO$/;
+
+const notArrived = new WeakSet<UnavailableError>();
+
+/** Reports whether the request that failed with error may have reached the store. */
+export function mayHaveArrived(error: UnavailableError): boolean {
+  return !notArrived.has(error);
+}
+
+export function unavailable(message: string, arrived: boolean, options?: ErrorOptions): UnavailableError {
+  const error = new UnavailableError(message, options);
+  if (!arrived) notArrived.add(error);
+  return error;
+}
+
+const denials = new WeakSet<object>();
+
+/** Reports whether the store does not permit the request to the server. */
+export function isDenial(error: unknown): boolean {
+  return error instanceof PawlError && denials.has(error);
+}
+
+/** The store does not have the claim. If repeated is set, the server got this release before. */
+export class GoneError extends PawlError {
+  constructor(message: string, readonly reason: string, readonly repeated: boolean) {
+    super(message);
+  }
+}
+
+/** The key of a once job has no known holder, as when a SQL transaction blocks it. */
+export class BlockedError extends LockHeldError {}
+
+/** The holder of a once job's key started ageMs ago, and has not finished although its period is over. */
+export class OverdueError extends LockHeldError {
+  constructor(message: string, readonly ageMs: number) {
+    super(message);
+  }
+}
+
+/** The store has rejected the user name or the password. */
+export class LoginError extends PawlError {}
+
+export function firstHolder(holders?: Shown[]): Holder | undefined {
+  return holders?.[0]?.holder ? holderOf(holders[0]) : undefined;
+}
+
+/** The milliseconds since a holder's grant, if the store knows them, and it has not finished. */
+export const workingFor = new WeakMap<Holder, number>();
+
+/** The holders that have only a share of their key. */
+export const sharers = new WeakSet<Holder>();
+
+/** The name by which the store can force a holder's release. It is no property, because on Redis it is a secret. */
+export const storedName = new WeakMap<Holder, string>();
+
+export function holderOf({ holder: name, label, token, left_ms, age_ms = -1, done, shared }: Shown): Holder {
+  const holder = { label, token: token ? BigInt(token) : undefined, leftMs: left_ms >= 0 ? left_ms : undefined };
+  if (token && age_ms >= 0 && !done) workingFor.set(holder, age_ms);
+  storedName.set(holder, name);
+  if (shared) sharers.add(holder);
+  return holder;
+}
+
+export function decode(op: keyof Responses, what: string, status: number, text: string, isPrivate: boolean): object {
+  let answer: Record<string, unknown> | undefined;
+  try {
+    const token = /"token"\s*:\s*(\d+)/.exec(text)?.[1];
+    answer = Object(JSON.parse(text)) as Record<string, unknown>;
+    answer.token = token && BigInt(token);
+  } catch {
+    if ([200, 410, 423].includes(status) && /^(\{|$)/.test(text)) {
+      throw new UnavailableError(`${what}: the response was truncated`);
+    }
+  }
+  let why = "the response is not from pawl serve. Check the URL and the proxy";
+  if (answer) {
+    const complete = Object.entries(FIELDS[op]).every(([name, type]) => typeof answer[name] === type);
+    if (status === 200 && complete) return answer;
+    const said = answer.summary ?? answer.error;
+    if (typeof said === "string") why = said;
+    if (status === 423 && answer.blocked === true) throw new BlockedError(why);
+    if (status === 423) throw heldError(why, answer.holders as Shown[] | undefined, answer.overrun === true);
+    if (answer.code === "holder_changed") throw new GoneError(why, "expired", false);
+    if (status === 410) {
+      const reason = typeof answer.reason === "string" ? answer.reason : "expired";
+      throw new GoneError(why, reason, answer.repeated === true);
+    }
+  }
+  const code = answer?.code;
+  const message = isPrivate ? why : `${what}: status ${status}: ${why}`;
+  if (answer?.field === "ttl_ms" || answer?.field === "every_ms") throw new RangeError(message);
+  if (status === 503 && typeof answer?.paused_ms === "number") {
+    throw paused(unavailable(message, false), { leftMs: answer.paused_ms, atLeastMs: 0, reason: String(answer.pause_reason) });
+  }
+  if (code === "not_done" && typeof answer?.retry_after_ms === "number") {
+    throw Object.assign(unavailable(message, false), { retryAfterMs: answer.retry_after_ms }); // an explicit quarantine
+  }
+  if (status === 408 || status === 429 || code === "not_done" || code === "stopping") throw unavailable(message, false);
+  // A shared server's store credentials may be fixed while the caller waits, so a denial there is temporary. A private
+  // server has this process's own credentials, so its denial is final.
+  const passing = (status === 500 || status >= 502) && !(isPrivate && code === "denied");
+  const error = new (passing ? UnavailableError : PawlError)(message);
+  if (code === "denied") denials.add(error);
+  throw error;
+}
+
+export function heldError(why: string, holders: Shown[] | undefined, overrun: boolean): LockHeldError {
+  if (overrun) return withHolder(new OverdueError(why, holders?.[0]?.age_ms ?? Infinity), firstHolder(holders));
+  return withHolder(new LockHeldError(why + onceHint(holders?.[0])), firstHolder(holders));
+}
+
+/** Explains a key that stays locked for a period, which would otherwise look like a stuck lock. */
+function onceHint(holder?: Shown): string {
+  if (holder?.done) return `. The job has already run, and can run again in ${Math.ceil(holder.left_ms / 1000)} s`;
+  return holder?.kind === "once" ? ". The job has already started, and may still be running" : "";
+}

@@ -1,0 +1,127 @@
+// The interface that claims and leases use. Its implementations are HttpStore, RedisStore and MemoryStore.
+import type { Cancellation } from "../runtime/cancellation.js";
+import type { Queues } from "./turns.js";
+import type { Notice } from "../types.js";
+
+/** What a claim asks for. The names are those of serve/openapi.yaml. */
+export interface ClaimFields {
+  key: string;
+  label: string;
+  ttl_ms: number;
+  slots?: number;
+  shared?: true;
+  /** The interval of a once job's schedule. The store derives the period from it. */
+  every_ms?: number;
+}
+
+/** Identifies a grant. Its text is what `detach` returns. A store accepts any such text, and its own objects. */
+export interface Handle {
+  toString(): string;
+}
+
+export interface Grant {
+  token: bigint;
+  /** How long the holder can rely on the grant, counted from waited_ms after it sent the request. */
+  left_ms: number;
+  waited_ms: number;
+  handle: Handle;
+  /** The longest time between two renewals, whatever the TTL, if the store has such a limit. */
+  renew_within_ms?: number;
+}
+
+/** A holder as the store shows it. */
+export interface Shown {
+  holder: string;
+  label: string;
+  token: number;
+  left_ms: number;
+  shared: boolean;
+  weight?: number;
+  kind?: string;
+  done?: boolean;
+  /** The time since its grant, if it holds the lock and the store knows. */
+  age_ms?: number;
+}
+
+export interface Requests {
+  /**
+   * A retry has the same id, and gets the same grant or place in the queue. late_ms is how long the earlier requests of a
+   * once job have waited for the store.
+   */
+  acquire: ClaimFields & { id: string; wait_ms: number; late_ms?: number };
+  withdraw: ClaimFields & { id: string };
+  renew: { handle: Handle; detach?: boolean };
+  /** retry frees a once lock's period, so the job can run again. resumed means that another process acquired the lock. */
+  release: { handle: Handle; retry: boolean; resumed?: boolean };
+  lock: undefined;
+  /** label names the sender. */
+  ask: { why: string; label: string };
+  /** holder is that field of a Shown. */
+  force: { holder: string; why: string; label?: string };
+}
+
+export interface Answers {
+  acquire: Grant;
+  withdraw: object;
+  renew: { left_ms: number; notice?: Notice | null; renew_within_ms?: number };
+  release: object;
+  lock: { holders: Shown[] };
+  ask: object;
+  /** It rejects with GoneError if the holder has changed. */
+  force: object;
+}
+
+/** What one client has learnt from its requests. The store updates it. */
+export interface Contact {
+  /** The address has responded at least once, so it is not mistyped. */
+  reached: boolean;
+  /** A waiter has warned of an outage since the last response of the store. */
+  warnedOfOutage: boolean;
+  /** Renews the client's leases on these keys ahead of time, because the store may have lost them. */
+  renewNow?(keys: Set<string>): void;
+  readonly watch?: StoreWatch;
+}
+
+export interface Call {
+  key: string;
+  timeoutMs: number;
+  signal?: Cancellation;
+  contact: Contact;
+}
+
+/** Each rejects with LockHeldError, GoneError, UnavailableError or, if a retry won't help, another PawlError. */
+export type Operations = { [Op in keyof Requests]: (request: Requests[Op], call: Call) => Promise<Answers[Op]> };
+
+/** How messages name a store, and what its clients share. */
+export interface StoreInfo {
+  /** This process has its own connections to the store, and its own credentials. */
+  readonly private: boolean;
+  /** Requests go to a private server, which this process starts again if it has exited. */
+  readonly isChildProcess?: boolean;
+  readonly name: string;
+  readonly advice: string;
+  /** Identifies the store: clients of the same server have the same value. */
+  readonly store: unknown;
+  /** The store's name for messages, without its password. */
+  readonly storeName: string;
+  readonly queues: Queues;
+  /** Each client calls it once. */
+  close(): void | Promise<void>;
+}
+
+export interface Store extends StoreInfo, Operations {}
+
+/** A pause of Redis that has delayed a request. */
+export interface PauseSeen {
+  beganAgoMs: number;
+  /** As far as is known, from its beginning. */
+  lastsMs: number;
+  /** At most; 0 if it is over. */
+  leftMs: number;
+}
+
+/** Hears how the store responds. See store-watch.ts. */
+export interface StoreWatch {
+  answered(op: string, tookMs: number | undefined, served: boolean): void;
+  paused(pause: PauseSeen): void;
+}

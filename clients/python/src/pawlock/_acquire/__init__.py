@@ -1,0 +1,1 @@
+"""Turns a claim or a handle into a lease."""

@@ -1,0 +1,1 @@
+"""Lets an asyncio task wait for an acquire or a release."""

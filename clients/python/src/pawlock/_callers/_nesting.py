@@ -1,0 +1,142 @@
+"""Detects a caller that waits for a lock which an enclosing `with` block holds.
+
+Running in the same thread does not prove that: a pool may enter a block in one thread, give that thread other
+work, and exit the block in another. The function with the `with` statement must also be on the stack.
+"""
+
+import asyncio
+import dis
+import inspect
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from types import FrameType
+
+from .._errors import DeadlockError, LockHeldError
+from .._values import Holder
+
+ENTERS = ("__enter__", "__aenter__", "enter_context", "enter_async_context")
+GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
+ADVICE = "Remove the inner lock. If its code needs the lease, pass it as an argument"
+
+
+@dataclass(eq=False)
+class _Block:
+    frame_id: int
+    # Holding the frame stops another from reusing frame_id. It is None for a generator, because the reference
+    # would keep the garbage collector from closing an abandoned one.
+    frame: FrameType | None
+    shared: bool
+    holder: Callable[[], Holder | None]  # returns None after a loss or a release
+
+
+_open: dict[tuple[object, str, object], list[_Block]] = {}  # by store, key and owner
+
+
+def owner() -> object:
+    """Return the current task, or else the thread."""
+    loop = asyncio._get_running_loop()
+    return (asyncio.current_task(loop) if loop else None) or threading.get_ident()
+
+
+def caller() -> FrameType:
+    """Return the frame that has called the current function, or the function's own if there is none.
+
+    There is none if the function is the first of a greenlet or a thread, or an atexit callback.
+    """
+    own = sys._getframe(1)
+    return own.f_back or own
+
+
+def note(
+    store: object, key: str, shared: bool, holder: Callable[[], Holder | None], caller: FrameType
+) -> Callable[[], None]:
+    """Record the block that the frame `caller` is entering, and return a function that forgets it."""
+    frame = caller
+    while frame.f_back and (
+        frame.f_code.co_name in ENTERS
+        or (frame.f_code.co_flags & GENERATOR and frame.f_back.f_code.co_name in ENTERS)
+    ):
+        frame = frame.f_back  # A context manager enters the block for its own caller.
+    if not _begins_a_block(frame):
+        return lambda: None
+    name = (store, key, owner())
+    block = _Block(id(frame), None if frame.f_code.co_flags & GENERATOR else frame, shared, holder)
+    blocks = _open.setdefault(name, [])
+    blocks.append(block)
+
+    def forget() -> None:
+        block.holder = lambda: None
+        blocks.remove(block)
+        if not blocks:
+            _open.pop(name, None)
+
+    return forget
+
+
+def _begins_a_block(frame: FrameType) -> bool:
+    code = frame.f_code
+    if (
+        code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR)
+        or "enter_context" in code.co_names
+    ):
+        return True
+    return is_at_with_statement(frame)
+
+
+def is_at_with_statement(frame: FrameType) -> bool:
+    """Report whether a with statement in frame is calling __enter__."""
+    before, now = (dis.opname[frame.f_code.co_code[frame.f_lasti - back]] for back in (2, 0))
+    return now in ("SETUP_WITH", "BEFORE_WITH") or before == "LOAD_SPECIAL"  # Python 3.10, 3.11, 3.14
+
+
+def refuse_deadlock(store: object, key: str, shares: float) -> Holder | None:
+    """Raise DeadlockError if the enclosing blocks leave no room in a lock that admits `shares` holders.
+
+    If enclosing blocks hold key but leave room, return the outermost block's holder.
+    """
+    us, thread = owner(), threading.get_ident()
+    blocks = _open.get((store, key, us), []).copy()
+    outside_the_loop = [] if us == thread else _open.get((store, key, thread), []).copy()
+    if not blocks and not outside_the_loop:
+        return None
+    callers = set()
+    frame: FrameType | None = sys._getframe()
+    while frame:
+        callers.add(id(frame))
+        # A block around asyncio.run waits for the main task. Any other task may outlast the block.
+        if frame.f_code.co_name == "run_until_complete" and frame.f_locals.get("future") is us:
+            blocks, outside_the_loop = outside_the_loop + blocks, []
+        frame = frame.f_back
+    around = [block for block in blocks if block.frame_id in callers and block.holder()]
+    if len(around) >= shares or not all(block.shared for block in around):
+        holder = around[0].holder()
+        who = f" as {holder.label}" if holder and holder.label else ""
+        error = DeadlockError(
+            f"acquire {key!r}: an enclosing block holds the lock{who}, so this call would wait for itself. "
+            f"{ADVICE}",
+            key=key,
+        )
+        error.holder = holder
+        raise error
+    return around[0].holder() if around else None
+
+
+@contextmanager
+def refusing_to_wait(key: str, enclosing: Holder) -> Iterator[None]:
+    """Turn the failed try of a nested read lock into DeadlockError.
+
+    Only a writer in the queue keeps out a reader, and that writer waits for the enclosing block.
+    """
+    try:
+        yield
+    except LockHeldError as held:
+        error = DeadlockError(
+            f"acquire {key!r}: a writer waits for the read lock of an enclosing block, "
+            f"so this call would wait for itself. {ADVICE}",
+            key=key,
+        )
+        error.holder = enclosing
+        raise error from held

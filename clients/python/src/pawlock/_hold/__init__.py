@@ -1,0 +1,1 @@
+"""A granted lock, until its release."""

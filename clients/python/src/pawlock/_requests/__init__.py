@@ -1,0 +1,1 @@
+"""Sends requests to the server, within this process's limits."""

@@ -1,0 +1,1 @@
+"""Decisions. They have no clock, thread or I/O."""

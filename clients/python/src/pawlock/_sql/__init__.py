@@ -1,0 +1,1 @@
+"""Fences a SQL transaction. It knows keys and tokens, but no lease."""
