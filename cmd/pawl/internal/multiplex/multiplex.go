@@ -3,7 +3,7 @@
 //
 // # Protocol
 //
-// A private server that has the protocol prints "upgrade":"pawl-multiplex/1" after "socket" in its
+// A private server that has the protocol prints "upgrade":"pawl-multiplex/1" in its
 // start line. A connection begins as an HTTP request, so it works on any listener, and a handler
 // around the [Server] can authenticate it:
 //
