@@ -80,7 +80,7 @@ func TestOnlyThePlainPrometheusObserverRunsInPythonsReader(t *testing.T) {
 	const code = `import asyncio, pawlock
 from unittest import mock
 from prometheus_client import CollectorRegistry
-from pawlock._aio._calls import Call
+from pawlock._aio.calls import Call
 from pawlock.prometheus import PrometheusObserver
 async def use(kind, **options):
     registry = CollectorRegistry()

@@ -120,7 +120,7 @@ class ResumeLock(Stage):
 class Pause(Stage):
     def setUp(self):
         super().setUp()
-        self.patch("pawlock._acquire._resume.PAUSE_POLL", 0.001)
+        self.patch("pawlock._acquire.resume.PAUSE_POLL", 0.001)
         self.answers["renew"] = lambda _: (200, GRANT)
         self.answers["lock"] = lambda _: (200, {"holders": []})
 

@@ -9,15 +9,15 @@ import unittest
 from unittest import mock
 
 from pawlock import Client, MemoryClient, PawlError
-from pawlock._transport._connection import dial_host
-from pawlock._transport._program import main
+from pawlock._transport.connection import dial_host
+from pawlock._transport.program import main
 
 
 class Hosts(unittest.TestCase):
     def test_a_program_without_its_execute_permission_raises_advice(self):
         with (
             tempfile.NamedTemporaryFile() as file,
-            mock.patch("pawlock._transport._program.BUNDLED", file.name),
+            mock.patch("pawlock._transport.program.BUNDLED", file.name),
         ):
             folder, name = os.path.split(file.name)
             with mock.patch.dict(os.environ, PATH=folder):

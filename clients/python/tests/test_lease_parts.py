@@ -3,9 +3,9 @@
 import math
 import unittest
 
-from pawlock._rules._job_run import JobRun
-from pawlock._rules._pace import Pace
-from pawlock._rules._term import Term
+from pawlock._rules.job_run import JobRun
+from pawlock._rules.pace import Pace
+from pawlock._rules.term import Term
 
 
 class TermTest(unittest.TestCase):

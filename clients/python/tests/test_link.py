@@ -9,7 +9,7 @@ from unittest import mock
 
 from stage import HUNG, eventually
 
-from pawlock._transport._link import UPGRADE, Exchange, Link
+from pawlock._transport.link import UPGRADE, Exchange, Link
 
 UPGRADED = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\r\n"
 
@@ -18,7 +18,7 @@ UPGRADED = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\r\n"
 class Protocol(unittest.TestCase):
     def setUp(self):
         self.now = 0
-        clock = mock.patch("pawlock._runtime._clock.now", lambda: self.now)
+        clock = mock.patch("pawlock._runtime.clock.now", lambda: self.now)
         clock.start()
         self.addCleanup(clock.stop)
         ours, self.server = socket.socketpair()
@@ -128,7 +128,7 @@ class Protocol(unittest.TestCase):
             return real.send(*args)
 
         self.link._socket = mock.Mock(wraps=real, send=send)
-        with mock.patch("pawlock._transport._link.WAIT_FOR_WRITER", HUNG):
+        with mock.patch("pawlock._transport.link.WAIT_FOR_WRITER", HUNG):
             self.assertIsNone(self.send()[1]())
 
     def test_a_malformed_response_ends_the_link(self):
@@ -149,7 +149,7 @@ class Protocol(unittest.TestCase):
 
         self.upgrade()
         eventually(lambda: not self.link._reading.locked())
-        with mock.patch("pawlock._runtime._workers.start"):  # The reader would write too.
+        with mock.patch("pawlock._runtime.workers.start"):  # The reader would write too.
             self.assertEqual(asyncio.run(send_three()), 2)
         self.assertEqual([self.lines.readline()[:2] for _ in range(3)], [b"2 ", b"3 ", b"4 "])
 

@@ -4,16 +4,16 @@ import threading
 import unittest
 from unittest import mock
 
-from pawlock._runtime import _native
-from pawlock._runtime._warnings import Warnings
+from pawlock._runtime import native
+from pawlock._runtime.warnings import Warnings
 
 
 class Exit(unittest.TestCase):
     def test_the_start_of_a_bare_thread_waits_until_it_runs(self):
         steps = mock.Mock()
         steps.allocate_lock = lambda: steps.lock
-        with mock.patch.object(_native, "original", lambda name: getattr(steps, name)):
-            _native.start_bare_thread(steps.work)
+        with mock.patch.object(native, "original", lambda name: getattr(steps, name)):
+            native.start_bare_thread(steps.work)
         steps.start_new_thread.call_args.args[0]()
         self.assertEqual(
             [name for name, _, _ in steps.mock_calls],

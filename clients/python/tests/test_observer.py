@@ -19,7 +19,7 @@ RELEASED = ("released", "k", 0, None)
 class Events(Stage):
     def setUp(self):
         super().setUp()
-        self.patch("pawlock._observe._events.DELIVERY_TIMEOUT", HUNG)
+        self.patch("pawlock._observe.events.DELIVERY_TIMEOUT", HUNG)
         self.answers["renew"] = lambda _: (200, GRANT)
         self.events, self.hooks, self.observer = [], {}, Observer()
         for name in EVENTS:

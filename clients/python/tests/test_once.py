@@ -6,7 +6,7 @@ import unittest
 from unittest import mock
 
 from pawlock import LockHeldError, MemoryClient, OverrunError
-from pawlock._acquire._claim import Claim
+from pawlock._acquire.claim import Claim
 
 
 class Once(unittest.TestCase):

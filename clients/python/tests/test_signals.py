@@ -10,8 +10,8 @@ from unittest import mock
 from stage import GRANT, Stage
 
 from pawlock import Client, MemoryClient, Observer, fence_table
-from pawlock._transport._connection import Connection, dial_host
-from pawlock._transport._link import Exchange, Link
+from pawlock._transport.connection import Connection, dial_host
+from pawlock._transport.link import Exchange, Link
 
 LIMIT = "the job took too long"
 
@@ -28,7 +28,7 @@ def ring(*_, **__):
 class TimeLimit(Stage):
     def setUp(self):
         super().setUp()
-        self.patch("pawlock._acquire._claim.Claim._withdraw_later")
+        self.patch("pawlock._acquire.claim.Claim._withdraw_later")
         self.addCleanup(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, on_time_limit))
 
     def assert_arrives(self, call, *args):
@@ -44,7 +44,7 @@ class TimeLimit(Stage):
             step()
             return exchange(*args)
 
-        self.patch("pawlock._transport._connection.Connection.exchange", once)
+        self.patch("pawlock._transport.connection.Connection.exchange", once)
 
     def test_it_ends_a_wait_which_is_withdrawn(self):
         self.before_next_request(ring)
@@ -93,7 +93,7 @@ class TimeLimit(Stage):
                 self.assert_arrives(getattr(connection, step))
 
     def test_it_ends_the_start_of_a_private_server(self):
-        system = "_windows" if sys.platform == "win32" else "_unix"
+        system = "windows" if sys.platform == "win32" else "unix"
         self.patch(f"pawlock._transport.{system}.read_start", ring)
         self.assert_arrives(MemoryClient)
 
@@ -103,7 +103,7 @@ class TimeLimit(Stage):
 
         with contextlib.closing(sqlite3.connect(":memory:")) as db, self.client.mutex("k") as lease:
             db.execute(fence_table("sqlite"))
-            with mock.patch("pawlock._sql._cursors.returns_row", lambda sql: not sql.startswith("SELECT")):
+            with mock.patch("pawlock._sql.cursors.returns_row", lambda sql: not sql.startswith("SELECT")):
                 self.assert_arrives(lease.fence, db.cursor(Cursor), "sqlite")
 
     def test_it_passes_through_a_write_on_the_link_whose_outcome_is_then_unknown(self):

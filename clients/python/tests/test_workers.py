@@ -14,17 +14,17 @@ from unittest import mock
 
 from stage import HUNG, Stage, eventually
 
-from pawlock._aio._calls import Call, _Mailbox
-from pawlock._runtime import _workers
+from pawlock._aio.calls import Call, _Mailbox
+from pawlock._runtime import workers
 
 
 def idle_threads():
-    return len(_workers._idle.get(os.getpid(), ()))
+    return len(workers._idle.get(os.getpid(), ()))
 
 
 def in_worker(function=threading.current_thread):
     results = SimpleQueue()
-    _workers.start(lambda: results.put(function()))
+    workers.start(lambda: results.put(function()))
     return results.get(timeout=HUNG)
 
 
@@ -33,12 +33,12 @@ class Workers(Stage):
 
     def setUp(self):
         super().setUp()
-        self.patch("pawlock._runtime._workers._idle", {})
-        self.patch("pawlock._runtime._workers.IDLE_FOR", 2 * HUNG)
+        self.patch("pawlock._runtime.workers._idle", {})
+        self.patch("pawlock._runtime.workers.IDLE_FOR", 2 * HUNG)
         self.addCleanup(self.end_threads)
 
     def end_threads(self):
-        for idle in _workers._idle.values():
+        for idle in workers._idle.values():
             for inbox in idle.copy():
                 inbox.put(sys.exit)
 
@@ -59,7 +59,7 @@ class Workers(Stage):
         self.idle_thread()
         all_run = threading.Barrier(301, timeout=HUNG)
         for _ in range(300):
-            _workers.start(all_run.wait)
+            workers.start(all_run.wait)
         all_run.wait()
         eventually(lambda: idle_threads() == 300)
         latest = in_worker()
@@ -67,19 +67,19 @@ class Workers(Stage):
         self.assertIs(in_worker(), latest)
 
     def test_an_idle_thread_exits(self):
-        self.patch("pawlock._runtime._workers.IDLE_FOR", 0.01)
+        self.patch("pawlock._runtime.workers.IDLE_FOR", 0.01)
         thread = in_worker()
         eventually(lambda: not thread.is_alive())
         self.assertIsNot(in_worker(), thread)
 
     def test_a_thread_that_is_taken_as_it_times_out_runs_its_job(self):
         job = mock.Mock()
-        _workers._work(mock.Mock(get=mock.Mock(side_effect=[Empty, job, Empty])), {})
+        workers._work(mock.Mock(get=mock.Mock(side_effect=[Empty, job, Empty])), {})
         job.assert_called_once()
 
     def test_an_idle_thread_does_not_keep_its_last_job(self):
         event = threading.Event()
-        _workers.start(event.set)
+        workers.start(event.set)
         event = weakref.ref(event)
         eventually(idle_threads)
         self.assertIsNone(event())
@@ -90,7 +90,7 @@ class Workers(Stage):
         variable.set("caller")
         for inherits, want in [(0, "empty"), (1, "caller")]:
             eventually(idle_threads)
-            with mock.patch("pawlock._runtime._workers.sys", wraps=sys) as system:
+            with mock.patch("pawlock._runtime.workers.sys", wraps=sys) as system:
                 system.flags = mock.Mock(thread_inherit_context=inherits)
                 self.assertEqual(in_worker(variable.get), want)
 
@@ -101,7 +101,7 @@ class Workers(Stage):
 
     def test_no_thread_is_reused_beside_greenlets_or_while_python_exits(self):
         idle = self.idle_thread()
-        for condition in ["pawlock._runtime._native.green", "sys.is_finalizing"]:
+        for condition in ["pawlock._runtime.native.green", "sys.is_finalizing"]:
             with mock.patch(condition, return_value=True):
                 thread = in_worker()
             self.assertIsNot(thread, idle)
@@ -111,7 +111,7 @@ class Workers(Stage):
     def test_a_failed_start_leaves_no_job_behind(self):
         job = mock.Mock()
         with mock.patch("threading.Thread.start", side_effect=RuntimeError):
-            self.assertRaises(RuntimeError, _workers.start, job)
+            self.assertRaises(RuntimeError, workers.start, job)
         in_worker()
         job.assert_not_called()
 
@@ -119,15 +119,15 @@ class Workers(Stage):
 class Processes(unittest.TestCase):
     PRELUDE = """
 import asyncio, atexit, os, time, pawlock
-from pawlock._runtime import _workers
-_workers.IDLE_FOR = 3600
+from pawlock._runtime import workers
+workers.IDLE_FOR = 3600
 os.environ.pop("PAWL_TEST_SERVER", None)  # The private server would warn of it.
 client = pawlock.Client("mem://")
 async def use(key):
     async with client.mutex(key, ttl=3600):
         print(key, flush=True)
 lease = asyncio.run(client.mutex("held", ttl=3600).acquire_async())
-while not _workers._idle[os.getpid()]:
+while not workers._idle[os.getpid()]:
     time.sleep(0.01)
 """
 
@@ -136,7 +136,7 @@ while not _workers._idle[os.getpid()]:
         return subprocess.check_output(command, stderr=subprocess.STDOUT, text=True, timeout=HUNG).split()
 
     def test_both_sides_of_a_fork_lock_and_exit_beside_idle_threads(self):
-        code = "os.wait() if os.fork() else print(_workers._idle)\nasyncio.run(use('k'))"
+        code = "os.wait() if os.fork() else print(workers._idle)\nasyncio.run(use('k'))"
         self.assertEqual(self.output(code), ["{}", "k", "k"])
 
     def test_an_exit_handler_releases(self):

@@ -12,13 +12,13 @@ from ._errors import (
     StaleTokenError,
     UnavailableError,
 )
-from ._hold._lease import Lease
+from ._hold.lease import Lease
 from ._lock import Lock
 from ._memory import MemoryClient
 from ._multi import Multi, MultiLease
 from ._observer import Observer
-from ._sql._fence import fence_table
-from ._sql._lock_tables import lock_tables
+from ._sql.fence import fence_table
+from ._sql.lock_tables import lock_tables
 from ._values import Holder, Notice
 
 __all__ = [

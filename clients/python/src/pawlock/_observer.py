@@ -3,8 +3,8 @@
 import inspect
 
 from ._errors import LockLostError, PawlError
-from ._hold._lease import Lease
-from ._observe._events import Reporter
+from ._hold.lease import Lease
+from ._observe.events import Reporter
 
 
 class Observer:

@@ -8,8 +8,8 @@ from typing import NamedTuple
 from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge, Histogram
 
 from ._errors import LockHeldError, LockLostError, PawlError
-from ._hold._lease import Lease
-from ._observe._store_metrics import StoreMetrics
+from ._hold.lease import Lease
+from ._observe.store_metrics import StoreMetrics
 from ._observer import Observer
 
 __all__ = ["PrometheusObserver"]

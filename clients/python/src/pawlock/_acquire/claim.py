@@ -1,0 +1,512 @@
+"""Sends the requests for a lock, as Attempts decides, and withdraws the claim if the caller gives up."""
+
+import math
+import os
+import random
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from typing import Any, NamedTuple, NoReturn
+
+from .._aio.threadless import Finish, Operation, Request, Steps
+from .._callers import task_leases
+from .._errors import (
+    AbortedError,
+    LockHeldError,
+    OverrunError,
+    PawlError,
+    UnavailableError,
+    is_denial,
+    is_pause,
+)
+from .._hold.lease import Lease
+from .._observe.events import AcquireEvents
+from .._requests.server import SINGLE_USE, BlockedError, GoneError, OverdueError
+from .._requests.turns import Abort, KeyTurn, Turn, at_once, long_waits
+from .._rules.attempts import IMMEDIATELY, Attempts, Limits, Response, Retry
+from .._rules.term import usable
+from .._runtime import clock, ctrl_c
+from .outage import OutageWarning
+from .spec import Spec
+
+API = 3  # The version that has late_ms. An older server then refuses at once, and not first in an outage.
+FIRST_TIMEOUT = 8.0  # gives a private server time to diagnose a wrong store address
+SHORT_WAIT = 0.05  # how long a request waits for the lock once this process's limit on long polls is reached
+MAX_SHORT_WAITS = 16  # More concurrent short waits would only waste CPU.
+# Limits the threads of _withdraw_later. During an outage, every failed acquire would start one.
+MAX_LATE_WITHDRAWALS = 1024
+
+
+class Setback(NamedTuple):
+    """A request that has not brought a lease, and what follows it."""
+
+    error: Exception | None
+    retry: Retry | None  # None if error is final
+    late_handle: str = ""  # a grant that came too late, and must be released first
+
+
+SEND = Setback(None, IMMEDIATELY)
+
+
+class Claim:
+    """The requests for one lock share an id, so a retry gets the same grant or place in the queue.
+
+    _next says what happens next. Under asyncio, _steps advances it for as long as that needs no thread, and
+    acquire then continues from there.
+    """
+
+    def __init__(
+        self,
+        spec: Spec,
+        wait: float,
+        outage_wait: float,
+        abort: Abort,
+        events: AcquireEvents | None = None,
+        owner: task_leases.Owner | None = None,
+        retries: bool = True,  # If it is false, the first UnavailableError is final.
+    ) -> None:
+        self._shortcut = spec.session.shortcut(spec.key, wait)
+        self.wait = self._shortcut.wait if self._shortcut else wait
+        self.abort, self.events = abort, events
+
+        self._spec, self._key, self._fields = spec, spec.key, spec.fields()
+        self._server = server = spec.session.server
+        self._keeper = spec.session.keeper()
+        self._owner, self._retries, self._whole_wait = owner, retries, wait
+        self._id = os.urandom(16).hex()
+        self._attempts = Attempts(
+            Limits(
+                clock.now(),
+                self.wait,
+                outage_wait,
+                spec.ttl,
+                bool(spec.every_ms),
+                server.private,
+                server.retry,
+            )
+        )
+        self._next: Lease | Setback = SEND
+        self._warning: OutageWarning | None = None
+
+        # A request waits up to _longest_poll for the lock in the server, and times out _response_timeout
+        # later. Both scale with the TTL, so that if a response is lost, the retry arrives before the claim
+        # expires in the store.
+        self._longest_poll = min(max(spec.ttl / 3, 1), 20)
+        self._response_timeout = min(max(spec.ttl / 3, 2), 5)
+
+        self._request_limit = at_once()
+        shares = self._request_limit if spec.shared else spec.slots or 1
+        self._key_turn = KeyTurn(server.store, spec.key, self._request_limit, shares, timed=wait < math.inf)
+
+    # Waiting in this process
+
+    @contextmanager
+    def queued(self, start: Callable[[], None], cancelled: Callable[[], bool]) -> Iterator[None]:
+        """Join this process's queue for the key, without blocking a thread.
+
+        start is called, from any thread, when the caller should go on to call acquire.
+        """
+        if self.wait:
+            self._key_turn.wake = self.abort.interrupt = start
+            self._key_turn.cancelled = cancelled
+        self._keeper.waits.add(self)
+
+        try:
+            if (
+                not self.wait  # A try-lock skips the queue.
+                or self._key_turn.wait(0)  # This claim's turn has already come.
+                or self._keeper.closed  # close may have missed this claim, and nobody else would start it.
+            ):
+                start()
+            yield
+        finally:
+            # Leaving the queue starts the next waiter. A forked child must not do that, because the waiters
+            # in its copy of the queue belong to the parent.
+            if not self._is_inherited():
+                self._key_turn.leave()
+            self._keeper.waits.discard(self)
+
+    def leave_if_closed(self) -> PawlError | None:
+        """If the client was closed while this claim was queued, leave the queue and return the error.
+
+        This lets a queued asyncio task fail without starting a worker thread. Otherwise Client.close could
+        start thousands of threads, which would compete for the queue's mutex and delay the close.
+        """
+        if not self._keeper.closed:
+            return None
+        if self._key_turn.came:  # The claim is no longer queued, and fails in the usual way.
+            return None
+        if self._observer_may_block():  # Calling the observer needs a thread.
+            return None
+
+        self._key_turn.leave()
+        return self._closed_error()
+
+    # Deciding
+
+    def _follow(self, outcome: dict[str, Any] | Exception) -> Lease | Setback:
+        """Return what follows the outcome of the last request. It does not block."""
+        late_handle = ""
+        if isinstance(outcome, dict):
+            # A grant becomes a lease immediately, so that its renewals start even if acquire runs much later.
+            try:
+                if lease := self._lease_for(outcome):
+                    return lease
+            except RuntimeError as no_thread:  # for the lease's timers
+                return Setback(no_thread, None)
+            late_handle = outcome["handle"]
+
+        if isinstance(outcome, dict | GoneError):
+            # This id was granted, and its lock has ended or is being released. The next attempt needs a new
+            # id. Otherwise a release that is delayed in the network could release the next attempt's lock.
+            self._id = os.urandom(16).hex()
+            why = f"acquire {self._key!r}: the grant arrived too late. Use a longer ttl"
+            outcome = UnavailableError(why, key=self._key)
+
+        server, attempts = self._server, self._attempts
+        if isinstance(outcome, UnavailableError):
+            if self.abort.is_set():  # The abort has interrupted the request, which is no outage.
+                return Setback(AbortedError(), None, late_handle)
+            if not self._retries:
+                return Setback(outcome, None, late_handle)
+            server.failing_since = min(server.failing_since, attempts.sent_at)
+        elif isinstance(outcome, LockHeldError):
+            self._warning = None  # The store has responded, so any outage is over.
+            if self._shortcut and self._shortcut.unless():
+                attempts.prolong(self._whole_wait)
+
+        retry = attempts.after(_response_of(outcome), clock.now(), server.reached, server.failing_since)
+        return SEND if retry is IMMEDIATELY else Setback(outcome, retry, late_handle)
+
+    def _lease_for(self, grant: dict[str, Any]) -> Lease | None:
+        """Return the lease for grant, or None if the grant arrived too late to be renewed safely."""
+        # The lease counts from when the request was sent, plus the time that it waited in the server.
+        since = self._attempts.sent_at + grant["waited_ms"] / 1000
+        is_too_late = clock.now() >= since + usable(grant["left_ms"]) * 2 / 3
+        if is_too_late:  # Less than a third of the lease is left for its first renewal.
+            return None
+
+        spec = self._spec
+        lease = Lease(
+            self._server,
+            self._keeper,
+            self._key,
+            grant,
+            since,
+            spec.max_hold,
+            shared=spec.shares != 1,
+            auto_renew=spec.auto_renew,
+            label=str(self._fields["label"]),
+            once=bool(spec.every_ms),
+            guards_rows=spec.guards_rows,
+        )
+        if self._owner:
+            lease._set_owner(self._owner)
+        return lease
+
+    # Acquiring without a thread
+
+    def operation(self) -> Operation[Lease]:
+        """Return the asyncio form of acquire, which normally needs no worker thread."""
+        return Operation(self._server, self._steps())
+
+    def _steps(self) -> Steps[Lease]:
+        while self._next is SEND and self._may_send_now():
+            earlier_wait = self._attempts.last_wait
+            wait = self._poll()
+            turn = self._long_wait_turn() if wait else self._try_turn(urgent=False)
+            timeout = wait + self._timeout()
+            body = self._acquire_body(wait)
+            outcome = yield Request("acquire", self._key, body, timeout, SINGLE_USE, turn, self.abort)
+            if outcome is None:
+                self._attempts.not_sent(earlier_wait)
+                break
+            self._next = self._follow(outcome)
+
+        is_timeout = isinstance(self._next, Setback) and isinstance(self._next.error, LockHeldError)
+        if isinstance(self._next, Lease) or is_timeout:
+            # If the client is closed, acquire sends a release, which blocks.
+            return Finish(self.acquire, may_block=self._observer_may_block() or self._keeper.closed)
+        return Finish(self.acquire, may_block=True, give_up=self._fail_without_thread)
+
+    def _may_send_now(self) -> bool:
+        # If the previous waiter failed, _acquire must decide whether this one fails with the same error.
+        has_turn = self._key_turn.came and not self._key_turn.failure_ahead
+        if self.wait and not has_turn:  # A try-lock skips the queue.
+            return False
+        return not self._keeper.closed
+
+    def _fail_without_thread(self, no_thread: RuntimeError) -> NoReturn:
+        if self._keeper.closed:  # close withdraws the claim.
+            raise self._closed_error()
+
+        self._withdraw()
+        raise AbortedError if self.abort.is_set() else no_thread
+
+    def _observer_may_block(self) -> bool:
+        return self.events is not None and self.events.may_block
+
+    # Acquiring in a thread
+
+    def acquire(self, urgent: bool = False) -> Lease:
+        """Wait for the lock, and return its lease.
+
+        This process limits its concurrent try-lock requests (those that don't wait in the server). With
+        urgent, this claim's requests go ahead of others that are queued for that limit. A multi-key lock sets
+        urgent once it holds some of its keys.
+        """
+        if not self.events:
+            return self._acquire_unless_closed(urgent)
+
+        with self.events:
+            lease = self._acquire_unless_closed(urgent)
+            lease._observe(self.events, undo=lease.release)
+            return lease
+
+    def _acquire_unless_closed(self, urgent: bool) -> Lease:
+        self._keeper.waits.add(self)
+        try:
+            self._keeper.warnings.expect()
+            lease = self._next if isinstance(self._next, Lease) else None
+            may_be_stored = self._attempts.last_wait is not None
+            if lease is None:
+                # Call _acquire for a stored claim even after a close, because it withdraws the claim.
+                must_run = may_be_stored or not self._keeper.closed
+                if must_run:
+                    lease = self._acquire_unless_deadlocked(urgent)
+        except (AbortedError, PawlError) as error:
+            # The address may be wrong, so pass the error to the next waiter: see _acquire.
+            if isinstance(error, UnavailableError) and not self._server.reached:
+                self._key_turn.leave(error)
+
+            if not self._keeper.closed:
+                raise
+            lease = None  # The close has caused the error, so report the close below.
+        finally:
+            # Leave the local queue only after any withdrawal, because leaving lets the next waiter send. If
+            # that waiter was cancelled together with this one, it then has time to notice, and sends no
+            # needless request.
+            self._key_turn.leave()
+            self._keeper.waits.discard(self)
+
+        if lease and not self._keeper.closed:
+            return lease
+
+        if lease:  # The client was closed during the grant, and may have missed this lease.
+            lease.allow_retry()
+            lease._close()
+        raise self._closed_error()
+
+    def _acquire_unless_deadlocked(self, urgent: bool) -> Lease:
+        can_deadlock = self.wait and task_leases.blocks_a_loop()
+        if not can_deadlock:
+            return self._acquire(urgent)
+
+        try:
+            with task_leases.abort_on_deadlock(
+                (self._server.store, self._key), self._spec.shares, self.abort
+            ):
+                return self._acquire(urgent)
+        except AbortedError as aborted:
+            raise self.abort.error or aborted from None
+
+    def _acquire(self, urgent: bool) -> Lease:
+        if self.wait and not self._key_turn.wait(self._attempts.ends_at - clock.now(), self.abort):
+            # The wait expired in the local queue. Try once anyway: only the store knows if the key is held.
+            self._key_turn.leave()
+
+        failure = self._key_turn.failure_ahead
+        if failure and self._attempts.shares_failure(clock.now(), self._server.reached):
+            raise UnavailableError(failure, key=self._key)
+
+        try:
+            return self._run(urgent)
+        except BlockedError as error:
+            # Don't raise a LockHeldError, which the caller would take as proof that the job has run.
+            raise UnavailableError(str(error), key=self._key) from None
+        except OverdueError as error:
+            raise _explain_overdue(error, self._spec) from None
+        except UnavailableError:  # The outcome is unknown, so the store may have the claim.
+            self._withdraw_later()
+            raise
+        except PawlError:  # The request was rejected, or Client.close withdraws the claim.
+            raise
+        except BaseException:  # includes KeyboardInterrupt, and a task queue's time limit exception
+            self._withdraw_later()
+            self._withdraw()
+            raise
+
+    def _run(self, urgent: bool) -> Lease:
+        step, self._next = self._next, SEND  # The claim must not keep an error, whose traceback refers to it.
+        while not isinstance(step, Lease):
+            if step is not SEND:
+                self._endure(step)
+            if self.abort.is_set() or self._keeper.closed:
+                raise AbortedError
+
+            try:
+                step = self._follow(self._attempt_in_turn(urgent))
+            except PawlError as error:
+                step = self._follow(error)
+        return step
+
+    def _endure(self, setback: Setback) -> None:
+        """Raise the error of setback, or pause before the next request."""
+        error, retry, late_handle = setback
+        assert error
+        if late_handle:
+            self._release_late_grant(late_handle)
+        if not retry:
+            raise error
+
+        if retry.is_outage:
+            self._warning = self._warning or OutageWarning(self._server)
+            self._warning.note_failure(error, self._attempts.sent_at, self._attempts.last_wait or 0)
+        self.abort.wait(min(retry.backoff * random.uniform(0.5, 1), retry.limit))
+
+    def _attempt_in_turn(self, urgent: bool) -> dict[str, Any]:
+        """Send one request, within this process's limits on concurrent requests.
+
+        Each limit works like a semaphore, and a Turn is one permit. The claim holds the permit for one
+        request, not for its whole wait, so that waiters for a contended key can't starve other keys.
+        """
+        server_was_reached = self._server.reached
+        timeout = self._timeout()
+
+        if wait := self._poll():
+            with self._long_wait_turn() as turn:
+                if turn.wait(0):
+                    return self._attempt(min(wait, ctrl_c.longest_wait()), timeout)
+
+            # This process has reached its limit on long polls. Send the claim's first request with a wait of
+            # 0 (below), because the key may be free. Send later requests with SHORT_WAIT, because a wait of 0
+            # would cost the claim its place in the store's queue.
+            may_be_queued_in_store = self._attempts.last_wait is not None and server_was_reached
+            if may_be_queued_in_store:
+                with self._short_wait_turn() as turn:
+                    if turn.wait(self._attempts.ends_at - clock.now(), self.abort):
+                        return self._attempt(SHORT_WAIT, timeout)
+
+        with self._try_turn(urgent) as turn:
+            turn.wait_for_answers(f"acquire {self._key!r}", timeout, self.abort)
+            return self._attempt(0, timeout)
+
+    def _attempt(self, wait: float, timeout: float) -> dict[str, Any]:
+        return self._server.send("acquire", self._key, self._acquire_body(wait), wait + timeout, self.abort)
+
+    # Requests
+
+    def _poll(self) -> float:
+        return min(self._attempts.may_wait(clock.now(), self._server.reached), self._longest_poll)
+
+    def _timeout(self) -> float:
+        return FIRST_TIMEOUT if self._server.private and not self._server.reached else self._response_timeout
+
+    def _long_wait_turn(self) -> Turn:
+        return Turn((self._server.store, "long wait"), long_waits(self._request_limit))
+
+    def _short_wait_turn(self) -> Turn:
+        return Turn((self._server.store, "short wait"), min(self._request_limit, MAX_SHORT_WAITS))
+
+    def _try_turn(self, urgent: bool) -> Turn:
+        return Turn((self._server.store, "try"), self._request_limit, urgent=urgent)
+
+    def _body(self, wait: float) -> dict[str, object]:
+        return {**self._fields, "id": self._id, "wait_ms": math.ceil(wait * 1000)}
+
+    def _acquire_body(self, wait: float) -> dict[str, object]:
+        """Return the next request. Call it just before sending, because the lease counts from now."""
+        body = self._body(wait)
+        late = self._attempts.sending(clock.now(), wait)
+        if self._spec.every_ms:
+            body["api"] = API
+        if late is not None:
+            body["late_ms"] = math.floor(late * 1000)
+        return body
+
+    # Giving up
+
+    def _close(self) -> None:
+        self._withdraw()
+
+    def _closed_error(self) -> PawlError:
+        return PawlError(f"acquire {self._key!r}: the client is closed", key=self._key)
+
+    def _is_inherited(self) -> bool:
+        """Report whether this is a forked child's copy of the claim."""
+        return os.getpid() != self._keeper.pid
+
+    def _withdraw(self) -> None:
+        if self._attempts.last_wait is None:  # Nothing was sent.
+            return
+        if self._is_inherited():  # The claim, and any lock that it gets, belongs to the parent.
+            return
+
+        with suppress(PawlError):
+            self._server.send_last("withdraw", self._key, self._body(0))
+
+    def _withdraw_later(self) -> None:
+        """Withdraw the claim in the background: after a second, and again once its last request has expired.
+
+        A proxy can hide the client's disconnect from the server. The server then keeps running the abandoned
+        request, and may queue or grant the claim after the first withdrawal.
+        """
+        turn = Turn((self._server.store, "late withdrawal"), MAX_LATE_WITHDRAWALS)
+
+        # The thread must not refer to this claim, which keeps its caller's error and variables alive.
+        send = partial(self._server.send, "withdraw", self._key, self._body(0), self._response_timeout)
+        pauses = 1, self._longest_poll + self._response_timeout
+        pid = self._keeper.pid
+
+        def repeat() -> None:
+            with turn:
+                for pause in pauses:
+                    time.sleep(pause)
+                    if os.getpid() == pid:  # A greenlet survives a fork.
+                        with suppress(PawlError):
+                            send()
+
+        if (
+            self._attempts.last_wait is not None  # A request was sent.
+            and not self._keeper.closed  # A closed client would reject the withdrawal.
+            and turn.wait(0)  # MAX_LATE_WITHDRAWALS is not reached.
+        ):
+            with suppress(RuntimeError):
+                threading.Thread(target=repeat, name="pawl withdrawal", daemon=True).start()
+                return
+
+        turn.leave()  # No withdrawal was started, so a stored claim expires after its TTL.
+
+    def _release_late_grant(self, handle: str) -> None:
+        body: dict[str, object] = {"handle": handle, "retry": True}  # No job has run under this grant.
+        with suppress(PawlError):
+            self._server.send("release", self._key, body, self._response_timeout)
+
+
+def _response_of(error: Exception) -> Response:
+    if isinstance(error, LockHeldError):
+        return "blocked" if isinstance(error, BlockedError) else "held"
+    if isinstance(error, UnavailableError):
+        return "paused" if is_pause(error) else "unavailable"
+    return "denied" if isinstance(error, PawlError) and is_denial(error) else "refused"
+
+
+def _explain_overdue(overdue: OverdueError, spec: Spec) -> PawlError:
+    """Return the error of a skip behind a run that has outlasted its period."""
+    who = (overdue.holder and overdue.holder.label) or "another client"
+    error: LockHeldError | OverrunError
+    if overdue.age < spec.max_hold < math.inf:  # The caller allows runs to take that long.
+        error = LockHeldError(
+            f"acquire {spec.key!r}: held by {who}. The job has already started, and may still be running"
+        )
+    else:
+        error = OverrunError(
+            f"acquire {spec.key!r}: the run that {who} started {overdue.age:.0f} s ago "
+            "has not finished, and its period is over, so this run is skipped. "
+            "Stop that run if it hangs. If runs may take that long, set max_hold above the longest one"
+        )
+    error.key = spec.key
+    error.holder = overdue.holder
+    return error

@@ -1,0 +1,62 @@
+"""Tells PrometheusObserver how the store responds. Other clients create none of these objects."""
+
+import contextvars
+import json
+import re
+from functools import partial
+from typing import Any, NamedTuple
+
+from .._runtime import clock
+from .._runtime.native import green
+from .._runtime.warnings import Warnings
+from .events import Reporter
+
+MEASURED = ("acquire", "renew", "release")
+
+
+class Pause(NamedTuple):
+    """A pause of Redis that has delayed a request. All values are seconds."""
+
+    began_ago: float
+    lasts: float  # as far as is known, from its beginning
+    left: float  # at most; 0 if it is over
+
+
+class StoreWatch:
+    def __init__(self, metrics: object, store_name: str) -> None:
+        self._reporter, self._context = Reporter(metrics, may_block=False), contextvars.Context()
+        self.background: Warnings | None = None  # that of the client's keeper, which a fork replaces
+        self._store = re.sub(r"^the store |://.*", "", store_name)  # the URL's scheme
+        self._reporter.report(self._context, "opened", self._store)
+
+    def failed(self, op: str, sent: float, native: bool = False) -> None:
+        """Record a request that got no response."""
+        self._answered(op, clock.now() - sent, native, served=False)
+
+    def responded(self, op: str, sent: float, status: int, text: bytes, native: bool) -> None:
+        answer = _fields(text) if op == "acquire" else {}
+        took = max(0, clock.now() - sent - answer.get("waited_ms", 0) / 1000)
+        if status in (200, 410) or status >= 500:
+            self._answered(op, took, native, served=status < 500)
+        if status == 423:
+            self._answered(op, None, native, served=True)  # It may have waited for the holder.
+        match answer:
+            case {"pause": {"began_ago_ms": int(ago), "lasts_ms": int(lasts)}}:
+                pause = Pause(ago / 1000, lasts / 1000, answer.get("paused_ms", 0) / 1000)
+                self._reporter.report(self._context, "paused", self._store, pause)
+
+    def _answered(self, op: str, took: float | None, native: bool, served: bool) -> None:
+        if op not in MEASURED:
+            return
+        report = partial(self._reporter.report, self._context, "answered", self._store, op, took, served)
+        if native and self.background and green():  # Green locks would hang a native thread.
+            self.background.add(report)
+        else:
+            report()
+
+
+def _fields(text: bytes) -> dict[str, Any]:
+    try:
+        return dict(json.loads(text))
+    except (TypeError, ValueError):  # a proxy's page
+        return {}

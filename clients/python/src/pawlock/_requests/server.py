@@ -1,0 +1,355 @@
+"""Requests to pawl serve."""
+
+import _socket
+import json
+import math
+import socket
+import ssl
+import time
+from collections.abc import Callable
+from http.client import HTTPException
+from typing import Any, NoReturn, TypeVar
+from urllib.parse import quote
+
+from .._errors import InvalidDurationError, LockHeldError, PawlError, UnavailableError, nothing_done, paused
+from .._observe.store_watch import StoreWatch
+from .._rules.attempts import RETRY_FOR
+from .._runtime import clock, signals
+from .._transport.connection import Connection
+from .._transport.link import Link
+from .._transport.pool import Pool, pool_of
+from .._transport.private import PrivateServer
+from .._transport.shared import SharedServer
+from .._values import blocker_of
+from .turns import Abort, Turn, at_once
+
+FIELDS: dict[str, dict[str, type]] = {
+    "acquire": {"token": int, "left_ms": int, "waited_ms": int, "handle": str},
+    "renew": {"left_ms": int},
+    "release": {},
+    "withdraw": {},
+    "ask": {},
+    "force-release": {},
+    "lock": {"holders": list},
+}
+OK, GONE, LOCKED = FROM_THE_STORE = 200, 410, 423
+# Request headers. Each is sent with the value "true".
+SINGLE_USE = "Pawl-Single-Use"
+DETACH = "Pawl-Detach"
+
+LOOK_TIMEOUT = 12.0  # The server gives its store ten seconds.
+
+# The limits of send_last, in seconds.
+LAST_TIMEOUT = 1.0
+RESEND_FOR = 0.5
+RESEND_PAUSE = 0.05
+
+T = TypeVar("T")
+
+
+class GoneError(PawlError):
+    """The store does not have the claim. If repeated is set, the server got this release before."""
+
+    def __init__(self, message: str, reason: str, repeated: bool) -> None:
+        super().__init__(message)
+        self.reason, self.repeated = reason, repeated
+
+
+class BlockedError(LockHeldError):
+    """The key of a once job has no known holder, as when a SQL transaction blocks it."""
+
+
+class OverdueError(LockHeldError):
+    """The holder of a once job's key has not finished, although its period is over."""
+
+    age = math.inf  # the seconds since it started
+
+
+class Server:
+    """The connections of one client to its server."""
+
+    def __init__(
+        self, place: SharedServer | PrivateServer, retry: float | None = None, metrics: object = None
+    ) -> None:
+        self.retry = retry  # the client's retry option
+        self._place: SharedServer | PrivateServer | None = place
+        self.private = isinstance(place, PrivateServer)
+        self.store = id(place) if self.private else place.name  # equal for the clients of one server
+        self.store_name = place.store_name if isinstance(place, PrivateServer) else place.name
+        self.watch = StoreWatch(metrics, self.store_name) if metrics else None
+        self.reached = (
+            False  # True once a shared server accepts a connection, or a private server's store responds.
+        )
+        self.failing_since = math.inf  # when the first acquire that failed since the last response was sent
+        self.warned_of_outage = False  # reset by each response from the store
+        self._resend_until = math.inf  # set by send_last's first resend, and reset by a response
+        self._callers, self._renewals = pool_of(place.route, native=False), pool_of(place.route, native=True)
+        if isinstance(place, PrivateServer):
+            place.add_user(self)
+
+    def __reduce__(self) -> NoReturn:
+        """Reject pickling. This also covers clients and locks, because they all refer to a Server.
+
+        Defining this method on those classes instead would break copy.copy for them.
+        """
+        raise TypeError(
+            "cannot pickle a pawlock client or its locks, as multiprocessing does with arguments: "
+            "pass the URL and create a Client in the other process. With multiprocessing, you can also "
+            "create it at module level. With joblib or Dask, create it inside the function"
+        )
+
+    def close(self) -> None:
+        place, self._place = self._place, None
+        self._callers.clear()
+        self._renewals.clear()
+        if isinstance(place, PrivateServer):
+            place.remove_user(self)
+
+    def send(
+        self,
+        op: str,
+        key: str,
+        body: dict[str, object] | None,
+        timeout: float,
+        abort: Abort | None = None,
+        *,
+        header: str = SINGLE_USE,
+        native: bool = False,
+        check: Callable[[], None] | None = None,
+    ) -> dict[str, Any]:
+        """Send one request. After an UnavailableError its outcome is unknown, and it is safe to retry.
+
+        check is called after waiting for the limit on concurrent requests. If it raises, nothing is sent.
+        """
+        try:
+            # An acquire already has its turn. Background renewals bypass the limit, because otherwise a few
+            # that hang would block all the others.
+            if op == "acquire" or native:
+                return self._send(op, key, body, timeout, abort, header, native)
+            with self.turn(op) as turn:
+                turn.wait_for_answers(f"{op} {key!r}", timeout)
+                if check:
+                    check()
+                return self._send(op, key, body, timeout, abort, header, native)
+        except PawlError as error:
+            error.key = key
+            raise
+
+    def send_last(self, op: str, key: str, body: dict[str, object], header: str = SINGLE_USE) -> None:
+        """Send a release or a withdrawal that nobody will retry, because the process may be about to exit.
+
+        systemd sends SIGTERM to a service and to its private server together. That server rejects requests
+        until it has closed its socket, and the next request then starts another server.
+        """
+        give_up = math.inf
+        while True:
+            try:
+                self.send(op, key, body, LAST_TIMEOUT, header=header)
+                return
+            except UnavailableError as error:
+                if not self.private:  # A shared server's restart can take any time.
+                    raise
+                if not _may_be_stopping(error):  # A new server would not repair the store.
+                    raise
+
+                # All requests share one deadline. Otherwise each lease would prolong Client.close.
+                now = clock.now()
+                self._resend_until = min(self._resend_until, now + RESEND_FOR)
+                give_up = min(give_up, self._resend_until)  # Any thread's response resets _resend_until.
+                if now >= give_up:
+                    raise
+            time.sleep(RESEND_PAUSE)
+
+    def turn(self, op: str) -> Turn:
+        """Return a place in the queue that limits how many requests for op are in flight."""
+        return Turn((self.store, op), at_once())
+
+    def link(self) -> Link | None:
+        """Return the link for asyncio requests, which need no worker thread, or None."""
+        place = self._place
+        return place.link() if isinstance(place, PrivateServer) else None
+
+    def outcome_of(
+        self, op: str, key: str, sent: float, response: tuple[int, bytes] | OSError
+    ) -> dict[str, Any] | PawlError:
+        """Return what send would return or raise, for a request on the link."""
+        what = f"{op} {key!r} at {PrivateServer.name}"
+        if isinstance(response, OSError):
+            if self.watch:
+                self.watch.failed(op, sent)
+            failure = UnavailableError(f"{what}: {response}. {PrivateServer.advice}", key=key)
+            failure.__cause__ = response
+            return failure
+        try:
+            return self._read(op, what, sent, *response)
+        except PawlError as error:
+            error.key = key
+            return error
+
+    def _send(
+        self,
+        op: str,
+        key: str,
+        body: dict[str, object] | None,
+        timeout: float,
+        abort: Abort | None,
+        header: str,
+        native: bool,
+    ) -> dict[str, Any]:
+        if (place := self._place) is None:
+            raise PawlError(f"{op} {key!r}: the client is closed")
+        what, request = f"{op} {key!r} at {place.name}", _encode(place, op, key, body, header)
+        # Renewals run in native threads, and need native sockets. Other callers may be greenlets, which need
+        # the patched socket module.
+        pool, sockets = (self._renewals, _socket) if native else (self._callers, socket)
+        connection, sent = None, clock.now()
+        try:
+            connection = pool.take() or place.connect(sockets, timeout)
+            self.reached |= not self.private
+            status, text = self._exchange(connection, pool, request, timeout, abort)
+        except (OSError, HTTPException) as error:
+            if signals.is_from_handler(error):
+                raise
+            is_cancelled = abort and abort.is_set()
+            if self.watch and not is_cancelled:
+                self.watch.failed(op, sent, native)
+            if isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SSL:
+                raise PawlError(f"{what}: {error}. Check the URL and ssl_context") from error
+            message = f"{what}: {error}. {place.advice}"
+            raise (nothing_done if connection is None else UnavailableError)(message) from error
+        return self._read(op, what, sent, status, text, native)
+
+    def _read(
+        self, op: str, what: str, sent: float, status: int, text: bytes, native: bool = False
+    ) -> dict[str, Any]:
+        if self.watch:
+            self.watch.responded(op, sent, status, text, native)
+        answered = status in FROM_THE_STORE
+        if answered:
+            self.warned_of_outage = False
+            self._resend_until = math.inf
+        if answered or b'"starting":true' in text:
+            self.reached, self.failing_since = True, math.inf
+        return _decode(op, what, status, text, self.private)
+
+    def _exchange(
+        self, connection: Connection, pool: Pool, request: bytes, timeout: float, abort: Abort | None
+    ) -> tuple[int, bytes]:
+        try:
+            if abort:
+                abort.interrupt = connection.interrupt
+                if abort.is_set():
+                    raise ConnectionAbortedError
+            status, text, reusable = connection.exchange(request, timeout)
+        except BaseException:
+            connection.close()
+            pool.clear()
+            raise
+        finally:
+            if abort:
+                abort.interrupt = None
+        if reusable and self._place and not (abort and abort.is_set()):
+            pool.put(connection)
+        else:
+            connection.close()
+        return status, text
+
+
+def with_retries(request: Callable[[], T]) -> T:
+    """Repeat an idempotent request for RETRY_FOR, as long as it raises UnavailableError."""
+    give_up = clock.now() + RETRY_FOR
+    while True:
+        try:
+            return request()
+        except UnavailableError:
+            if clock.now() >= give_up:
+                raise
+            time.sleep(0.2)
+
+
+def _may_be_stopping(error: UnavailableError) -> bool:
+    """Report whether the server said that it is stopping, or the connection to it has failed."""
+    if error._code == "stopping":
+        return True
+    connection_error = error.__cause__
+    return connection_error is not None and not isinstance(connection_error, TimeoutError)
+
+
+def _encode(
+    place: SharedServer | PrivateServer, op: str, key: str, body: dict[str, object] | None, header: str
+) -> bytes:
+    if body is None:
+        return f"GET {place.path}/v1/{op}?key={quote(key, safe='')} HTTP/1.1\r\n{place.headers}\r\n".encode()
+    text = json.dumps(body)  # only ASCII
+    extra = f"{header}: true\r\n" if header else ""
+    return (
+        f"POST {place.path}/v1/{op} HTTP/1.1\r\n{place.headers}Accept-Encoding: identity\r\n"
+        f"{extra}Content-Type: application/json\r\nContent-Length: {len(text)}\r\n\r\n{text}"
+    ).encode()
+
+
+def _decode(op: str, what: str, status: int, text: bytes, private: bool) -> dict[str, Any]:
+    try:
+        answer = json.loads(text)
+    except ValueError:
+        if status in FROM_THE_STORE and text[:1] in (b"", b"{"):
+            raise UnavailableError(f"{what}: the response was truncated") from None
+        answer = None
+    why = "the response is not from pawl serve. Check the URL and the proxy"
+    if isinstance(answer, dict):
+        if status == OK and all(type(answer.get(k)) is kind for k, kind in FIELDS[op].items()):
+            return answer
+        why = str(answer.get("summary") or answer.get("error", why))
+        if status == LOCKED:
+            raise _held(why, answer)
+        if status == GONE:
+            raise GoneError(why, str(answer.get("reason", "expired")), answer.get("repeated") is True)
+    else:
+        answer = {}
+
+    # The server's advice for a missing table is for Go programs.
+    why = why.replace("call sqlstore.Migrate", "run the statements from pawlock.lock_tables in a migration")
+
+    code = answer.get("code")
+    message = why if private else f"{what}: status {status}: {why}"
+    # A shared server's store credentials may be fixed while the caller waits, so a denial there is temporary.
+    # A private server has this process's own credentials, so its denial is final.
+    passing = (status == 500 or status >= 502) and not (private and code == "denied")
+    error: PawlError
+    if "paused_ms" in answer:
+        error = paused(message)
+    elif status in (408, 429) or code in ("not_done", "stopping"):
+        error = nothing_done(message)
+    elif answer.get("field") in ("ttl_ms", "every_ms"):
+        error = InvalidDurationError(message)
+    else:
+        error = (UnavailableError if passing else PawlError)(message)
+    if isinstance(error, UnavailableError) and isinstance(left_ms := answer.get("retry_after_ms"), int):
+        error.retry_after = left_ms / 1000
+    error._code = code
+    raise error
+
+
+def _held(why: str, answer: dict[str, Any]) -> LockHeldError:
+    if answer.get("blocked") is True:
+        return BlockedError(why)
+
+    error: LockHeldError
+    match answer:
+        case {"overrun": True, "holders": [{"age_ms": int(age_ms)}, *_]}:
+            error = OverdueError(why)
+            error.age = age_ms / 1000
+        case _:
+            error = LockHeldError(why + _once_hint(answer))
+    error.holder = blocker_of(answer)
+    return error
+
+
+def _once_hint(answer: dict[str, Any]) -> str:
+    """Explain a key that stays locked for a period, which would otherwise look like a stuck lock."""
+    match answer:
+        case {"holders": [{"done": True, "left_ms": int(ms)}, *_]}:
+            return f". The job has already run, and can run again in {math.ceil(ms / 1000)} s"
+        case {"holders": [{"kind": "once"}, *_]}:
+            return ". The job has already started, and may still be running"
+    return ""

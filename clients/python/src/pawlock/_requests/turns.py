@@ -1,0 +1,209 @@
+"""Local queues that limit this process's concurrent requests, because each request uses a socket.
+
+A queue only delays requests. The store alone decides who holds a lock.
+
+The queues have these effects, also in the Node package:
+
+- A try skips the queue of a key's waiters, and a waiter that times out in that queue makes one try.
+- Timed waiters that arrive together are served in any order. On a saturated key, untimed waiters
+  can wait ten times longer.
+- In a burst, a call can return after its wait limit, because its last try needs a turn.
+- All keys share the cap on tries. If one shard of a Redis Cluster is frozen, many tries that hang
+  on it delay tries on the other shards, even if you pass a Redis client.
+- On Redis, a waiter has one second to respond when Redis wakes it. If its process stalls for
+  longer, it rejoins the queue at the back, and so may the other waiters of that process. The
+  waiters of a paused process can block the key for longer than a TTL.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import threading
+from collections import OrderedDict
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from .._errors import PawlError, UnavailableError, nothing_done
+from .._runtime import ctrl_c, native
+
+if sys.platform != "win32":
+    import resource
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+# Each value is a mutex and the queues that it guards, by name. Each process has its own, because a forked
+# child does not inherit the waiters. With greenlets, so does each native thread, because no other thread can
+# wake its greenlets.
+_queues: dict[object, tuple[Any, dict[object, _Queue]]] = {}
+
+
+def at_once() -> int:
+    """Return how many requests of one kind may be in flight: 1/16 of the open file limit, at most 256."""
+    if sys.platform == "win32":
+        files = 256
+    else:
+        files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    return (files // 16 or 1) if 0 <= files < 4096 else 256
+
+
+def long_waits(requests_at_once: int) -> int:
+    """Return how many long polls may wait in the server concurrently."""
+    return 4 * requests_at_once
+
+
+class Abort:
+    """A flag that interrupts an acquire's current request, retry pause or wait in a local queue."""
+
+    interrupt: Callable[[], None] | None = None
+    error: PawlError | None = None  # the DeadlockError for the caller, if the deadlock check has set the flag
+    _happened = False
+
+    def set(self) -> None:
+        self._happened = True
+        if interrupt := self.interrupt:
+            interrupt()
+
+    def is_set(self) -> bool:
+        return self._happened
+
+    def wait(self, timeout: float) -> None:
+        event = native.callers_event()
+        self.interrupt = event.set
+        if not self._happened:
+            event.wait(timeout)
+
+
+class _Queue:
+    def __init__(self) -> None:
+        self.going: dict[Turn, int] = {}  # the admitted turns, with their weights
+        self.urgent: OrderedDict[Turn, None] = OrderedDict()
+        self.waiting: OrderedDict[Turn, None] = OrderedDict()
+        self.answers = 0  # how many turns have ended without a failure
+
+
+class Turn:
+    """A place in the named queue, which works like a weighted FIFO semaphore.
+
+    The turn "comes" when the admitted turns leave enough capacity for its weight. An urgent turn goes ahead
+    of all waiting turns that are not urgent. Exiting a with block leaves the queue. The queues of one group
+    share a mutex, so a turn can inspect the other queues.
+    """
+
+    def __init__(
+        self, name: object, capacity: int, weight: int = 1, urgent: bool = False, group: object = None
+    ) -> None:
+        self.came = False
+        self.failure_ahead = ""  # the previous turn's error, as text: an exception would keep frames alive
+        self.wake: Callable[[], None] | None = None  # called by the thread that admits this turn
+        self.cancelled: Callable[[], bool] | None = None  # reports a cancellation before the task sees it
+        self._name, self._room, self._weight, self._urgent = name, capacity - weight, weight, urgent
+        self._queue: _Queue | None = None
+        home = os.getpid(), native.thread_of_greenlets(), group
+        self._mutex, self._queues = _queues.get(home) or _queues.setdefault(
+            home, (native.original("RLock")(), {})
+        )
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        self.leave(error if isinstance(error, UnavailableError) else None)
+
+    def wait_for_answers(self, what: str, timeout: float, abort: Abort | None = None) -> None:
+        """Wait for the turn. Raise UnavailableError if no request ahead gets a response for `timeout`."""
+        queue = self._join()
+        while not self.came:
+            answers = queue.answers
+            if not self.wait(timeout, abort) and queue.answers == answers:
+                raise nothing_done(
+                    f"{what}: the requests ahead of it in this process got no response. "
+                    "Check the server, and check the store with pawl doctor"
+                )
+
+    def wait(self, timeout: float, abort: Abort | None = None) -> bool:
+        """Wait for the turn, and report whether it came. After a timeout or an abort, it stays queued."""
+        self._join()
+        if not self.came and timeout > 0:
+            event = native.callers_event()
+            self.wake = event.set
+            if abort:
+                abort.interrupt = event.set
+            if not (self.came or (abort and abort.is_set())):  # Either may have happened during the setup.
+                ctrl_c.wait(event.wait, timeout if timeout < threading.TIMEOUT_MAX else None)
+        return self.came
+
+    def leave(self, failure: UnavailableError | None = None) -> None:
+        """Leave the queue, and wake the turns that now fit. Calling it twice is safe."""
+        if (queue := self._queue) is None:
+            return
+        with self._mutex:
+            self.wake = self.cancelled = None
+            if not queue.going.pop(self, 0):
+                (queue.urgent if self._urgent else queue.waiting).pop(self, None)
+            elif failure is None:
+                queue.answers += 1
+            called = []
+            while waiters := queue.urgent or queue.waiting:
+                head = next(iter(waiters))
+                if head.cancelled and head.cancelled():
+                    del waiters[head]
+                    continue
+                if not head._fits(queue):
+                    break
+                del waiters[head]
+                queue.going[head], head.failure_ahead, head.came = head._weight, str(failure or ""), True
+                called.append(head)
+            if not queue.going and self._queues.get(self._name) is queue:
+                del self._queues[self._name]
+        for turn in called:
+            if wake := turn.wake:
+                wake()
+
+    def _join(self) -> _Queue:
+        if queue := self._queue:
+            return queue
+        with self._mutex:
+            queue = self._queue = self._queues[self._name] = self._queues.get(self._name) or _Queue()
+            if queue.urgent or queue.waiting or not self._fits(queue):
+                (queue.urgent if self._urgent else queue.waiting)[self] = None
+            else:
+                queue.going[self], self.came = self._weight, True
+        return queue
+
+    def _fits(self, queue: _Queue) -> bool:
+        return sum(queue.going.values()) <= self._room
+
+
+class KeyTurn(Turn):
+    """A place among this process's waiters for one key. shares is how many can hold the lock concurrently.
+
+    Only that many waiters send requests concurrently, because two requests could overtake each other and
+    break the FIFO order. Waiters with a time limit accept that risk: sent one after another, they would join
+    the store's queue too late. They have a separate queue, or they would time out behind the other waiters.
+    """
+
+    def __init__(self, store: object, key: str, capacity: int, shares: int, timed: bool) -> None:
+        weight = 1 if timed else max(capacity // shares, 1)
+        super().__init__((store, "key", timed, key), capacity, weight, group="keys")
+        self._shares, self._timed, self._long_waits = shares, timed, long_waits(capacity)
+
+    def _fits(self, queue: _Queue) -> bool:
+        if not super()._fits(queue):
+            return False
+        asking = len(queue.going) + 1
+        return not self._timed or asking <= self._shares or self._is_fair_share(queue, asking)
+
+    def _is_fair_share(self, own: _Queue, asking: int) -> bool:
+        """Report whether the limit on long polls would hold if every key admitted up to `asking` waiters.
+
+        A waiter that gets no long poll is absent from the server most of the time. When it is first in the
+        store's queue, the key stays idle. With many contended keys, more requests would thus serve fewer
+        waiters.
+        """
+        if len(self._queues) > self._long_waits:
+            return False
+        others = [
+            len(queue.going) + len(queue.waiting) for queue in list(self._queues.values()) if queue is not own
+        ]
+        return asking + sum(min(waiters, asking) for waiters in others) <= self._long_waits
