@@ -214,14 +214,13 @@ class Claim:
 
     def _steps(self) -> Steps[Lease]:
         while self._next is SEND and self._may_send_now():
-            earlier_wait = self._attempts.last_wait
             wait = self._poll()
             turn = self._long_wait_turn() if wait else self._try_turn(urgent=False)
             timeout = wait + self._timeout()
             body = self._acquire_body(wait)
             outcome = yield Request("acquire", self._key, body, timeout, SINGLE_USE, turn, self.abort)
             if outcome is None:
-                self._attempts.not_sent(earlier_wait)
+                self._attempts.not_sent()
                 break
             self._next = self._follow(outcome)
 
@@ -419,11 +418,12 @@ class Claim:
     def _acquire_body(self, wait: float) -> dict[str, object]:
         """Return the next request. Call it just before sending, because the lease counts from now."""
         body = self._body(wait)
-        late = self._attempts.sending(clock.now(), wait)
+        now = clock.now()
         if self._spec.every_ms:
             body["api"] = API
-        if late is not None:
-            body["late_ms"] = math.floor(late * 1000)
+            if (late := self._attempts.lateness(now)) is not None:
+                body["late_ms"] = math.floor(late * 1000)
+        self._attempts.sending(now, wait)
         return body
 
     # Giving up

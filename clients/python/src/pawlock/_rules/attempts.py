@@ -21,10 +21,10 @@ class Limits(NamedTuple):
     """What is fixed for one call of acquire."""
 
     began: float
-    wait: float
-    outage_wait: float  # how long to wait for the store, which for a nested read lock is longer than wait
+    wait: float  # how long to wait for the lock
+    outage_wait: float  # how long to wait for the store. It is at least wait
     ttl: float
-    once: bool
+    once: bool  # whether the lock is for a scheduled job
     private: bool  # whether this process runs its own server
     retry: float | None  # the client's option
 
@@ -41,13 +41,17 @@ IMMEDIATELY = Retry()
 
 
 class Attempts:
-    """The requests of one claim. Call sending before each, and then after, unless it was granted.
+    """Decides whether and when a claim sends its next request. It has no clock, and does no I/O.
 
-    reached says whether the address has ever responded.
+    The claim calls sending before each request, and after for each response that is not a grant. The
+    parameter reached says whether the address has ever responded to this client.
+
+    Node has the same class, and both must pass clients/testdata/attempts.json.
     """
 
     __slots__ = (
         "_denied_until",
+        "_earlier_wait",
         "_failing_since",
         "_failures",
         "_first_sent_at",
@@ -61,12 +65,20 @@ class Attempts:
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
-        self.ends_at = limits.began + limits.wait
+        self.ends_at = limits.began + limits.wait  # when the wait for the lock is over
+
+        self.sent_at = 0.0  # when the last request was sent
         self.last_wait: float | None = None  # how long the last request could wait. None before the first
-        self.sent_at = self._failing_since = 0.0
+        self._earlier_wait: float | None = None  # the same, for the request before it
         self._first_sent_at: float | None = None
-        self._had_holder = self._permitted = False
-        self._failures = 0  # since the store last said that the key is held
+        self._had_holder = False
+
+        # The current outage, which ends when the store rejects a request.
+        self._failures = 0
+        self._failing_since = 0.0
+
+        # A password rotation can explain a denial only if the store has permitted this claim before.
+        self._permitted = False
         self._denied_until = math.inf
 
     def may_wait(self, now: float, reached: bool) -> float:
@@ -79,20 +91,28 @@ class Attempts:
             return 0
         return max(self.ends_at - now, 0)
 
-    def sending(self, now: float, wait: float) -> float | None:
-        """Record a request, and return for how long a once job has waited for the store."""
-        self.sent_at, self.last_wait = now, wait
+    def lateness(self, now: float) -> float | None:
+        """Return for how long a once job has waited for the store, if its next request must say so."""
+        if not self._limits.once or self._first_sent_at is None:
+            return None
+        if self._had_holder:  # After a wait for a holder, the period counts from the grant.
+            return None
+        return now - self._first_sent_at
+
+    def sending(self, now: float, wait: float) -> None:
+        """Record a request that may wait in the server for `wait` seconds."""
+        self.sent_at = now
+        self._earlier_wait = self.last_wait
+        self.last_wait = wait
         if self._first_sent_at is None:
             self._first_sent_at = now
-            return None
-        # After a wait for a holder, the period counts from the grant.
-        return now - self._first_sent_at if self._limits.once and not self._had_holder else None
 
-    def not_sent(self, earlier_wait: float | None) -> None:
-        """Take back the last call of sending."""
-        self.last_wait = earlier_wait
+    def not_sent(self) -> None:
+        """Record that the last request was not sent after all, so it has left nothing in the store."""
+        self.last_wait = self._earlier_wait
 
     def prolong(self, wait: float) -> None:
+        """Replace the wait for the lock with a longer one."""
         self.ends_at = self._limits.began + wait
 
     def after(self, response: Response, now: float, reached: bool, down_since: float) -> Retry | None:
@@ -121,7 +141,8 @@ class Attempts:
 
         self._had_holder |= has_holder
         self._failures = 0
-        self._permitted, self._denied_until = True, math.inf
+        self._permitted = True
+        self._denied_until = math.inf
         return IMMEDIATELY
 
     def _after_failure(self, now: float, reached: bool, down_since: float, is_pause: bool) -> Retry | None:
@@ -134,7 +155,9 @@ class Attempts:
         owes_retry = self._failures == 1 and self._limits.retry is None and not is_pause
         if now >= ends_at and not owes_retry:
             return None
-        return Retry(min(self._failures / 10, 1), max(ends_at - now, 0), is_outage=now < ends_at)
+
+        backoff = min(self._failures / 10, 1)
+        return Retry(backoff, limit=max(ends_at - now, 0), is_outage=now < ends_at)
 
     def _after_denial(self, now: float) -> Retry | None:
         """Retry for one TTL, unless the permission was missing from the start.
@@ -149,7 +172,9 @@ class Attempts:
             self._denied_until = min(self._denied_until, now + self._limits.ttl)
             if not self._permitted or now >= self._denied_until:
                 return None
-        return Retry(math.inf, min(DENIAL_PAUSE, self.ends_at - now))
+
+        # With an endless backoff, the pause is exactly the limit.
+        return Retry(backoff=math.inf, limit=min(DENIAL_PAUSE, self.ends_at - now))
 
     def _pause_ends_at(self) -> float:
         """Return until when to wait for a pause of Redis. The server has already waited for a short one."""
