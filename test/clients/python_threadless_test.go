@@ -62,6 +62,7 @@ func TestPythonTasksShareOneConnectionOnUvloopAndRedlock(t *testing.T) {
 
 // TestThePythonPackage runs these modules too. A mutant needs a suite that takes seconds.
 func TestOnePythonModule(t *testing.T) {
+	testserver.SkipInGate(t)
 	t.Parallel()
 	for _, module := range []string{
 		"test_blocked_loop", "test_close", "test_defaults", "test_dropped_loop", "test_exits", "test_handles", "test_link",

@@ -48,6 +48,7 @@ func TestScenarios(t *testing.T) {
 		"silence":             silence,
 		"blocked event loop":  blockedEventLoop,
 	}
+	inGate := testserver.InGate(t) // it runs the common scenarios with one flavour on the shared server, and one Redis library
 	for _, server := range []struct {
 		kind, target string
 		own          scenarios
@@ -72,6 +73,10 @@ func TestScenarios(t *testing.T) {
 		maps.Copy(server.own, common)
 		for name, play := range server.own {
 			for _, flavour := range flavours {
+				isRepetition := server.kind == "shared" && common[name] != nil && flavour != "threads"
+				if isRepetition && inGate {
+					continue
+				}
 				t.Run(name+"/"+server.kind+"/"+flavour, func(t *testing.T) {
 					t.Parallel()
 					play(scene{t, flavour, redis, store, url, server.target, testserver.Unique() + `/Müller "🔒"`})
@@ -81,6 +86,9 @@ func TestScenarios(t *testing.T) {
 	}
 	for name, play := range common {
 		for _, flavour := range []string{"ioredis", "node-redis"} {
+			if flavour == "node-redis" && inGate {
+				continue
+			}
 			t.Run(name+"/direct/"+flavour, func(t *testing.T) {
 				t.Parallel()
 				play(scene{t, flavour, redis, store, url, store, testserver.Unique() + `/Müller "🔒"`})

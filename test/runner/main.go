@@ -9,6 +9,8 @@
 // round either, the whole run fails. make test has only the first round. Plain go test has only one
 // round, and skips no test for its needs.
 //
+// With -passed, a run that was interrupted or has failed continues with the packages that have not passed.
+//
 // The runner prints the time of each package, and how much processor time it took. At the end it
 // lists the tests that skipped because the machine lacks a tool or a permission.
 //
@@ -52,7 +54,7 @@ type options struct {
 	count        int
 	cpu          string // values of GOMAXPROCS, with commas
 	timeout      time.Duration
-	passed       string // see readPassed
+	passed       string // see pass
 	list         string // see listedJobs
 	out          io.Writer
 }
@@ -68,7 +70,7 @@ func main() {
 	flag.IntVar(&o.count, "count", 1, "as for go test")
 	flag.StringVar(&o.cpu, "cpu", "", "as for go test")
 	flag.DurationVar(&o.timeout, "timeout", time.Hour, "as for go test")
-	flag.StringVar(&o.passed, "passed", "", "with -short, note in this `file` the tests that pass whole; without, leave those out")
+	flag.StringVar(&o.passed, "passed", "", "record in this `file` each package that passes, and leave out what it already has")
 	flag.StringVar(&o.list, "list", "", "run only the tests in this `file`, whose lines name a package and a test")
 	flag.Parse()
 	o.watch, o.twice = strings.Fields(*watch), strings.Fields(*twice)
@@ -85,6 +87,7 @@ type runner struct {
 	options
 	scratch  string
 	binaries map[build]string
+	earlier  passes
 
 	mu      sync.Mutex // also guards out
 	results []result
@@ -96,18 +99,27 @@ func (o options) runAll(ctx context.Context, patterns []string) error {
 		return err
 	}
 	defer os.RemoveAll(scratch)
-	r := &runner{options: o, scratch: scratch, binaries: make(map[build]string)}
+	earlier, err := readPasses(o.passed)
+	if err != nil {
+		return err
+	}
+	r := &runner{options: o, scratch: scratch, binaries: make(map[build]string), earlier: earlier}
+
 	first, err := o.firstJobs(ctx, patterns)
 	if err != nil {
 		return err
 	}
+	if !o.short {
+		first = withoutShortPasses(first, earlier)
+	}
+
 	defer func() { fmt.Fprint(o.out, skipped(r.results)) }()
 	atOnce := packagesPerProcessor * runtime.GOMAXPROCS(0)
 	if err := r.round(ctx, first, atOnce); err != nil {
 		return err
 	}
 	if o.short {
-		return errors.Join(o.writePassed(r.results), summary(r.results))
+		return summary(r.results)
 	}
 	together, alone := o.laterJobs(r.results)
 	if err := r.round(ctx, together, atOnce); err != nil {
@@ -145,6 +157,7 @@ func summary(results []result) error {
 // round compiles the jobs and runs them. A failing test is recorded as a result, and is not returned
 // as an error.
 func (r *runner) round(ctx context.Context, jobs []job, atOnce int) error {
+	jobs = r.skipPassed(jobs)
 	if err := r.compile(ctx, jobs); err != nil {
 		return err
 	}
@@ -157,11 +170,30 @@ func (r *runner) round(ctx context.Context, jobs []job, atOnce int) error {
 		}
 		wg.Go(func() {
 			defer func() { <-running }()
-			r.report(r.run(ctx, j))
+			res := r.run(ctx, j)
+			if res.err == nil {
+				res.err = r.recordPass(res)
+			}
+			r.report(res)
 		})
 	}
 	wg.Wait()
 	return ctx.Err()
+}
+
+// skipPassed returns the jobs that have not passed in an earlier run. The others keep their results,
+// which name the tests that they left for a later round.
+func (r *runner) skipPassed(jobs []job) (left []job) {
+	for _, j := range jobs {
+		p, passed := r.earlier.find(j, r.short)
+		if !passed {
+			left = append(left, j)
+			continue
+		}
+		r.results = append(r.results, result{job: j, later: p.Later})
+		fmt.Fprintf(r.out, "ok   %-40s passed in an earlier run\n", j.build)
+	}
+	return left
 }
 
 func (r *runner) report(res result) {

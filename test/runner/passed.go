@@ -2,43 +2,71 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
+	"slices"
 	"strings"
+
+	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// A pass lists the tests of a build that passed, without skipping a subtest, in the run with -short.
+// A pass is the record of a job that has passed. The file of -passed has one on each line. Its caller
+// must give each state of the source a new file.
 type pass struct {
-	Tests []string
-	All   bool // Tests covers the whole build
+	Build string
+	Only  []string // as in job
+	Short bool
+
+	Whole   []string // the tests that passed without skipping a subtest
+	Skipped bool     // whether any test or subtest skipped
+	Later   []testserver.Later
 }
 
-// readPassed returns the tests of each build that have already passed. CI runs make test and then make
-// test-all, which would otherwise run them twice. Skipping them is safe, because test/rules ensures
-// that with -short a test either skips or runs in full.
-func (o options) readPassed() (passed map[string]pass, err error) {
-	if o.passed == "" || o.short {
+// passes are the jobs that passed in earlier runs.
+type passes []pass
+
+// readPasses returns the passes in the file name, which need not exist.
+func readPasses(name string) (all passes, err error) {
+	text, err := os.ReadFile(name)
+	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
-	text, err := os.ReadFile(o.passed)
-	if err != nil {
-		return nil, err
+	for line := range strings.Lines(string(text)) {
+		var p pass
+		if json.Unmarshal([]byte(line), &p) == nil { // a killed run may leave half a line, whose job runs again
+			all = append(all, p)
+		}
 	}
-	return passed, json.Unmarshal(text, &passed)
+	return all, err
 }
 
-func (o options) writePassed(first []result) error {
+// find returns the pass of j in a run with or without -short.
+func (all passes) find(j job, short bool) (pass, bool) {
+	for _, p := range all {
+		if p.Build == j.build.String() && slices.Equal(p.Only, j.only) && p.Short == short {
+			return p, true
+		}
+	}
+	return pass{}, false
+}
+
+// recordPass appends the pass of res to the file of -passed, if there is one.
+func (o options) recordPass(res result) error {
 	if o.passed == "" {
 		return nil
 	}
-	passed := make(map[string]pass)
-	for _, res := range first {
-		if res.err == nil {
-			passed[res.build.String()] = pass{res.log.PassedWhole(), !strings.Contains(res.stdout, "--- SKIP")}
-		}
-	}
-	text, err := json.Marshal(passed)
+	f, err := os.OpenFile(o.passed, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(o.passed, text, 0o600)
+
+	err = json.NewEncoder(f).Encode(pass{
+		Build:   res.build.String(),
+		Only:    res.only,
+		Short:   o.short,
+		Whole:   res.log.PassedWhole(),
+		Skipped: strings.Contains(res.stdout, "--- SKIP"),
+		Later:   res.later,
+	})
+	return errors.Join(err, f.Close())
 }

@@ -38,7 +38,8 @@ func (r *runner) run(ctx context.Context, j job) result {
 	}
 	var stdout, stderr strings.Builder
 	cmd.Dir, cmd.Stdout, cmd.Stderr = j.Dir, &stdout, &stderr
-	cmd.Env = append(cmd.Environ(), testserver.LaterEnv+"="+later)
+	cmd.Env = append(cmd.Environ(), testserver.LaterEnv+"="+later,
+		"TESTS_PASSED=") // a test that runs make test must not use this run's record
 	cmd.WaitDelay = time.Minute // a child that the test leaves running keeps the pipe open
 	began := time.Now()
 	res.err = cmd.Run()

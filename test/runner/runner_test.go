@@ -55,6 +55,35 @@ func TestOnlyWhatPassedWholeIsLeftOut(t *testing.T) {
 	}
 }
 
+func TestARunContinuesWithWhatHasNotPassed(t *testing.T) {
+	o := options{verbose: true, passed: filepath.Join(t.TempDir(), "passed")}
+	t.Setenv("SAMPLE", "fails")
+	if out, err := runSamples(t, o, "./testdata/other/sample"); err == nil {
+		t.Fatalf("got no error, want that of TestParts\n%s", out)
+	}
+
+	out, err := runSamples(t, o, "./testdata/other/sample")
+	if got, want := ran(out), []string{"watched"}; err == nil || !slices.Equal(got, want) {
+		t.Fatalf("while it still fails: got %q, %v, want %q and an error\n%s", got, err, want, out)
+	}
+
+	t.Setenv("SAMPLE", "")
+	out, err = runSamples(t, o, "./testdata/other/sample")
+	if got, want := ran(out), []string{"watched"}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q, %v, want %q\n%s", got, err, want, out)
+	}
+}
+
+func TestHalfALineOfTheRecordIsNoPass(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "passed")
+	if err := os.WriteFile(name, []byte(`{"Build":"./a"}`+"\n"+`{"Build":"./b","On`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := readPasses(name); err != nil || len(got) != 1 || got[0].Build != "./a" {
+		t.Errorf("got %v, %v, want only ./a", got, err)
+	}
+}
+
 func TestAListedTestMustExist(t *testing.T) {
 	list := filepath.Join(t.TempDir(), "list")
 	if err := os.WriteFile(list, []byte("# a comment\n\n./testdata/sample TestParts\n./testdata/sample TestRenamed\n"), 0o600); err != nil {
