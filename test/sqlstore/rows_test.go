@@ -77,11 +77,10 @@ func TestMySQLNeedsOnlyTheTablePawlLock(t *testing.T) {
 	t.Parallel()
 	d := mariaDB(t)
 	db := d.open()
-	run(t, db, "DROP TABLE pawl_turn")
 	want(t, "migrate", sqlstore.Migrate(t.Context(), db, d.dialect), nil)
 	lifeOfAKey(t, d.dialect, d.open, "key")
 	if _, err := db.ExecContext(t.Context(), "SELECT 1 FROM pawl_turn"); err == nil {
-		t.Error("Migrate has created pawl_turn again")
+		t.Error("Migrate has created pawl_turn")
 	}
 }
 
