@@ -16,7 +16,7 @@ import (
 // With autocommit off, they form a new transaction instead, which the guard rolls back.
 const (
 	autocommitOffSQL     = `SET @pawl_autocommit = @@autocommit, autocommit = 0`
-	restoreAutocommitSQL = `SET autocommit = @pawl_autocommit`
+	restoreAutocommitSQL = `SET autocommit = @pawl_autocommit, @pawl_autocommit = NULL` // NULL is what an unset variable has
 
 	restoreTimeout = 5 * time.Second
 	beginAttempts  = 3 // as in DB.BeginTx, because an idle connection may turn out to be closed

@@ -62,6 +62,12 @@ func TestThePoolKeepsItsAutocommit(t *testing.T) {
 		if rows := len(d.read(t, db, name)); rows != c.rows || !autocommit() {
 			t.Errorf("after %s (%v): got %d rows and autocommit %t, want %d and true", name, err, rows, autocommit(), c.rows)
 		}
+
+		var left sql.NullString
+		must(t, db.QueryRow("SELECT @pawl_autocommit").Scan(&left))
+		if left.Valid {
+			t.Errorf("after %s: got %q in @pawl_autocommit, want NULL", name, left.String)
+		}
 	}
 
 	execute(t, db, "SET autocommit = 0")
