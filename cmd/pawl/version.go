@@ -57,7 +57,7 @@ func printVersion(p *console.Printer) error {
 }
 
 // version is pawl's version. It must match CHANGELOG.md and the packages in clients.
-const version = "0.24.0"
+const version = "0.25.0"
 
 // release is the tag or commit of a release build. The linker sets it.
 var release string
