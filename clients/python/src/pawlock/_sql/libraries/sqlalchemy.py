@@ -12,7 +12,7 @@ from .. import cursors
 from ..canary import Canary, Check
 from ..fence import Guard, Steps
 from ..library import AsyncDatabase, Begun, Database, dialect_of, is_a
-from . import asyncpg, psycopg, session_hooks, used_session
+from . import asyncpg, psycopg, session_hooks
 from .session_hooks import Listen
 
 _begins_transactions: WeakSet[Any] = WeakSet()  # the engines that have shown that they don't autocommit
@@ -24,7 +24,7 @@ def recognize(db: Any, what: str) -> Database | AsyncDatabase | None:
 
     database: Database | AsyncDatabase
     if _is_session(db):
-        database = Database(partial(_begin, db, what), partial(used_session.end_reads, db, what))
+        database = Database(partial(_begin_in_session, db, what), partial(_refuse_unfinished, db, what))
     elif is_a(db, "sqlalchemy.engine", "Engine") or _makes_sessions(db, "__enter__"):
         database = Database(partial(_begin, db, what))
     elif is_a(db, "sqlalchemy.ext.asyncio", "AsyncEngine") or _makes_sessions(db, "__aenter__"):
@@ -40,7 +40,35 @@ def recognize(db: Any, what: str) -> Database | AsyncDatabase | None:
 @contextmanager
 def _begin(db: Any, what: str) -> Iterator[Begun]:
     with _alone_on_connection(db, what), ExitStack() as until_ended, db.begin() as target:
-        yield _Begun(db if _is_session(db) else target, what, until_ended)
+        yield _Begun(target, what, until_ended)
+
+
+def _refuse_unfinished(session: Any, what: str) -> None:
+    """Raise RuntimeError if the caller's session has a transaction, or changes that it has not sent.
+
+    Ending that transaction would drop what the caller has set up on its connection, such as a tenant's
+    schema. Continuing it would keep its snapshot and its now(), and let the waiters occupy the connections
+    that the holder needs.
+    """
+    if session.new or session.deleted or any(map(session.is_modified, session.dirty)):
+        raise RuntimeError(
+            f"{what}: the session has changes from before the lock, which could overwrite the previous "
+            "holder's. Make them inside the block"
+        )
+    if session.in_transaction():
+        raise RuntimeError(
+            f"{what}: the session is in a transaction, and the block needs a new one, which may get another "
+            "connection. If you set a tenant, schema or role on the session, first move that into an "
+            "after_begin listener. Then create the lock, and call session.commit() just before the with "
+            "statement. Don't nest the block in a begin, or in another block: for several keys, use a multi"
+        )
+
+
+@contextmanager
+def _begin_in_session(session: Any, what: str) -> Iterator[Begun]:
+    with _alone_on_connection(session, what), ExitStack() as until_ended, session.begin():
+        session.expire_all()  # Its objects lack the previous holder's changes.
+        yield _Begun(session, what, until_ended)
 
 
 @asynccontextmanager
