@@ -31,7 +31,6 @@ from .._runtime import clock, ctrl_c
 from .outage import OutageWarning
 from .spec import Spec
 
-API = 3  # The version that has late_ms. An older server then refuses at once, and not first in an outage.
 FIRST_TIMEOUT = 8.0  # gives a private server time to diagnose a wrong store address
 SHORT_WAIT = 0.05  # how long a request waits for the lock once this process's limit on long polls is reached
 MAX_SHORT_WAITS = 16  # More concurrent short waits would only waste CPU.
@@ -419,10 +418,8 @@ class Claim:
         """Return the next request. Call it just before sending, because the lease counts from now."""
         body = self._body(wait)
         now = clock.now()
-        if self._spec.every_ms:
-            body["api"] = API
-            if (late := self._attempts.lateness(now)) is not None:
-                body["late_ms"] = math.floor(late * 1000)
+        if self._spec.every_ms and (late := self._attempts.lateness(now)) is not None:
+            body["late_ms"] = math.floor(late * 1000)
         self._attempts.sending(now, wait)
         return body
 

@@ -10,7 +10,7 @@ from .._errors import AbortedError, LockHeldError, LockLostError, PawlError
 from .._hold.lease import Lease
 from .._observe.events import AcquireEvents
 from .._requests.turns import Turn, at_once
-from .._rules.multi_wait import BRIEF, Round, Visit, must_queue, next_step, patience
+from .._rules.multi_wait import BRIEF, Round, Visit, next_step, patience
 from .._runtime import clock, ctrl_c, fanout, native
 from .._values import Holder
 from .order import Order
@@ -27,7 +27,7 @@ class Rounds:
         self._session = orders[0].spec.session
         self._keeper = self._session.keeper()
         self._patient_until = clock.now() + patience(wait)
-        self._must_queue = must_queue(self._session.server.store_name)
+        self._must_queue = self._session.server.traits.must_queue
         self._visit = Visit([order.spec.key for order in orders if order.spec.shares == 1])
 
         self._held: dict[int, Lease] = {}  # by the lock's index. The observer does not know these leases.

@@ -76,6 +76,7 @@ class Server:
         self.private = isinstance(place, PrivateServer)
         self.store = id(place) if self.private else place.name  # equal for the clients of one server
         self.store_name = place.store_name if isinstance(place, PrivateServer) else place.name
+        self.traits = place.traits
         self.watch = StoreWatch(metrics, self.store_name) if metrics else None
         self.reached = (
             False  # True once a shared server accepts a connection, or a private server's store responds.

@@ -4,7 +4,6 @@ Go's internal/multiwait has the same rule, with its reasons, and clients/testdat
 cases for both.
 """
 
-import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
@@ -18,23 +17,19 @@ MOST_TRIES = 64  # After so many tries, a multi stops pausing.
 MOST_TURNS = 3  # After so many turns in a queue, it insists.
 
 
+class Traits(NamedTuple):
+    """What a private server says of its store. The defaults are for a shared server, which may use any."""
+
+    # A multi goes in order from the start, because rounds would cost too many writes.
+    costly_writes: bool = False
+    # If the store loses a lock, only clients with a place in its queue keep away from the holder. A multi
+    # must then neither pause nor wait in the lobby.
+    must_queue: bool = True
+
+
 def patience(limit: float) -> float:
     """Return for how long a multi with the given wait limit lets later callers overtake it."""
     return min(limit / 2, LONGEST_PATIENCE)
-
-
-def has_costly_writes(store_name: str) -> bool:
-    """Report whether a multi goes in order from the start, because rounds would cost too many writes."""
-    return re.match(r"(the store )?(kubernetes|s3)(:|$)", store_name) is not None
-
-
-def must_queue(store_name: str) -> bool:
-    """Report whether a multi must neither pause nor wait in the lobby.
-
-    If SQL, NATS, Kubernetes or S3 loses a lock, only clients with a place in its queue keep away from the
-    holder. A shared server may use any of them.
-    """
-    return re.match(r"(the store )?(redis|redlock|valkey|etcd|zk|file|mem)", store_name) is None
 
 
 @dataclass
@@ -47,7 +42,7 @@ class Round:
     shared: bool = False  # Shares hold one of the busy keys.
     failed: bool = False  # A try ended in an error other than a busy key.
     rival: bool = False  # The lobby admitted the multi although another one uses one of its keys.
-    must_queue: bool = False  # See the function must_queue.
+    must_queue: bool = False  # See Traits.
     turns: int = 0  # how often the multi has queued so far
     after_turn: bool = False  # The round began with the key for which the multi had queued.
     last_turn: float = 0  # how long it waited for that key

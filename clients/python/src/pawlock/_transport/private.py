@@ -58,6 +58,8 @@ class PrivateServer:
         self._mutexes: dict[int, Any] = {}  # one for each pid, because a fork may leave one locked
         self._users = Users()
         self._process = Process(program, environment)
+        self.traits = self._process.traits
+
         warn_of_zombies()
         for line in self._process.warnings:
             logging.getLogger("pawlock").warning("%s", line)

@@ -6,6 +6,7 @@ import ssl
 from types import ModuleType
 from urllib.parse import quote, unquote_to_bytes, urlsplit
 
+from .._rules.multi_wait import Traits
 from .connection import Connection, dial_host
 
 
@@ -16,6 +17,7 @@ def names_a_store(url: str) -> bool:
 
 class SharedServer:
     advice = "Check that pawl serve is running there"
+    traits = Traits()
 
     def __init__(self, url: str, token: str | None, ssl_context: ssl.SSLContext | None) -> None:
         # The message leaves out the URL, which may have a password.

@@ -55,7 +55,7 @@ class Process:
             finally:
                 theirs.close()
             ours.settimeout(START_TIMEOUT)
-            self.socket, self._upgrade, self.warnings = read_start(ours.recv)
+            self.socket, self._upgrade, self.warnings, self.traits = read_start(ours.recv)
         except PermissionError as error:
             raise PawlError(
                 f"cannot start {program}: {error.strerror}. {MAKE_EXECUTABLE}. "

@@ -98,13 +98,15 @@ class Process:
     def _await_start(self, output: int) -> None:
         deadline = time.monotonic() + START_TIMEOUT
         try:
-            address, _, self.warnings = read_start(lambda size: _read_pipe(output, size, deadline))
+            start = read_start(lambda size: _read_pipe(output, size, deadline))
         except BaseException:
             with suppress(OSError):  # It is exiting already.
                 self._child.kill()
             self._end()
             raise
-        self._port = int(address.rpartition(":")[2])
+        self.warnings = start.warnings
+        self.traits = start.traits
+        self._port = int(start.socket.rpartition(":")[2])
 
     def connect(self, sockets: ModuleType, timeout: float) -> Connection:
         """Connect to the server. Raise ConnectionRefusedError only if it has exited, or was told to exit."""
