@@ -24,11 +24,12 @@ func TestTheTypesAcceptTestDoublesAndRedisLibraries(t *testing.T) {
 	t.Run("oldest TypeScript", func(t *testing.T) { check(t, "clients-users", testDoubles) })
 }
 
-// testDoubles shows that a test double of a lock needs no method holders.
+// testDoubles shows that a test double of a Lock needs no method holders, and that a fake Client returns an InspectableLock.
 const testDoubles = `// doubles.mts
-	import { Client, type Holder, type Lock, type LockOptions } from "pawlock";
+	import { Client, type Holder, type InspectableLock, type Lock, type LockOptions } from "pawlock";
 	declare const client: Client;
-	const double: Lock = { run: () => Promise.reject(), acquire: () => Promise.reject(), locked: async () => false };
+	const plain: Lock = { run: () => Promise.reject(), acquire: () => Promise.reject(), locked: async () => false };
+	const double: InspectableLock = { ...plain, holders: async () => [], transaction: () => Promise.reject() };
 	type Kind = "mutex" | "semaphore" | "readLock" | "writeLock" | "once";
 	const returnValueOfAMock: ReturnType<Client[Kind]> = double;
 	const make = () => double;
@@ -39,11 +40,11 @@ const testDoubles = `// doubles.mts
 	};
 	client.mutex = (key, options) => client.writeLock(key, options);
 	let declared: Lock = client.mutex("k");
-	declared = double;
+	declared = plain;
 	class Prefixed extends Client {
-		override mutex(key: string, options?: LockOptions): Lock { return super.mutex("app/" + key, options); }
+		override mutex(key: string, options?: LockOptions): InspectableLock { return super.mutex("app/" + key, options); }
 	}
-	client.multi([double, client.mutex("k")]);
+	client.multi([plain, client.mutex("k")]);
 	for (const lock of [client.mutex("k"), client.semaphore("k", 2), client.readLock("k"), client.writeLock("k"), client.once("k", 1)]) {
 		const holders: Holder[] = await lock.holders();
 		// @ts-expect-error: the result has a type

@@ -1,5 +1,5 @@
 // Closing a client tells its runs to stop. Each releases its own lock when its work returns.
-import { awaitingLeases } from "./hold/nesting.js";
+import { awaitingLeases } from "./callers/nesting.js";
 import type { Run, Server } from "./requests/server.js";
 import { clearTimeout, setTimeout, testFakesTimers } from "./runtime/timers.js";
 

@@ -1,9 +1,9 @@
 // Lock metrics for Prometheus. test/clients compares them with those of metrics/pawlprom.
 import { LockHeldError } from "./errors.js";
-import { checkOptions } from "./options.js";
-import { workingFor } from "./store/protocol.js";
 import { storeWatches } from "./observe/store-metrics.js";
 import { type StoreWatcher, WATCH_STORE } from "./observe/store-watch.js";
+import { checkOptions } from "./options.js";
+import { workingFor } from "./store/protocol.js";
 import type { Observer } from "./types.js";
 
 const BUCKETS = [0.001, 0.005, 0.025, 0.1, 0.5, 1, 2.5, 5, 7.5, 10, 20, 30, 60, 300, 1800, 7200];

@@ -7,22 +7,13 @@ import { URL } from "node:url";
 
 import { LockHeldError, MemoryClient, PawlError } from "pawlock";
 
-import { hasCostlyWrites, Lobby, multiWait, mustQueue, nextStep, patience, storeName, Visit } from "./internals.mjs";
+import { ASSUMED_TRAITS, Lobby, nextStep, patience, Visit } from "./internals.mjs";
 import { stage as sharedServer, times } from "./stage.mjs";
 
 const cases = JSON.parse(readFileSync(new URL("../../testdata/multi-wait.json", import.meta.url), "utf8"));
 
 test("the patience is half of the limit, and has a limit itself", () => {
   for (const { limitMs, patienceMs } of cases.patience) assert.equal(patience(limitMs ?? Infinity), patienceMs);
-});
-
-test("the stores whose writes are costly", () => {
-  for (const [url, costly] of Object.entries(cases.costlyWrites)) assert.equal(hasCostlyWrites(storeName(url)), costly, url);
-});
-
-test("the stores on which a multi must queue", () => {
-  for (const [url, must] of Object.entries(cases.mustQueue)) assert.equal(mustQueue(storeName(url)), must, url);
-  for (const name of ["Redis at localhost:6379", "the MemoryClient"]) assert.equal(mustQueue(name), false, name);
 });
 
 for (const { name, round, action, limitMs } of cases.rounds) {
@@ -50,7 +41,8 @@ for (const { name, steps, rivals } of cases.lobbies) {
 
 /** Stands for a store such as Redis, on which a multi may pause and wait in the lobby. */
 function stage(t) {
-  t.mock.method(multiWait, "mustQueue", () => false);
+  ASSUMED_TRAITS.waitersHoldBack = false;
+  t.after(() => (ASSUMED_TRAITS.waitersHoldBack = true));
   return sharedServer(t);
 }
 

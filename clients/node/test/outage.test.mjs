@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
 
-import { decode, mayHaveArrived, MemoryStore, storeName } from "./internals.mjs";
+import { Contact, decode, mayHaveArrived, MemoryStore, storeName } from "./internals.mjs";
 import { stage, times } from "./stage.mjs";
 
 test("a crowd warns once in each outage, after five seconds, and keeps waiting", async (t) => {
@@ -45,7 +45,7 @@ test("the memory store counts a wait for the store towards the period, and leave
   const hour = 3_600_000;
   for (const [every_ms, late_ms, want] of [[12 * hour, hour, 10 * hour], [12 * hour, 99 * hour, 11 * hour / 6], [12_000, 10_000, 6000], [3000, 2000, 2750]]) {
     const fields = { id: "0".repeat(32), key: "k", label: "", ttl_ms: hour, wait_ms: 0, every_ms, late_ms };
-    const { handle } = await new MemoryStore().acquire(fields, { key: "k", contact: {} });
+    const { handle } = await new MemoryStore().acquire(fields, { key: "k", contact: new Contact() });
     assert.equal(JSON.parse(Buffer.from(handle.split(".")[1], "base64url")).e, want * 1e6);
   }
 });

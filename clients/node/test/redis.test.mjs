@@ -4,7 +4,7 @@ import { Buffer } from "node:buffer";
 import { EventEmitter } from "node:events";
 import { test } from "node:test";
 
-import { ioredisSentinel, packageTimers, RedisStore, ServerState } from "./internals.mjs";
+import { Contact, ioredisSentinel, packageTimers, RedisStore, ServerState } from "./internals.mjs";
 
 function virtualClock(t) {
   const clock = { now: 0 };
@@ -47,7 +47,7 @@ test("a renewal waits for a third of the TTL, and for five seconds at most", asy
   const store = new RedisStore({ dial }, { prefix: "lock:" });
   for (const [ttl, want] of [[3000, 1000], [30_000, 5000]]) {
     const fields = { k: "k", i: `me/${"0".repeat(32)}.1`, w: 1, c: 1, t: ttl * 1e6, g: 1, f: 1 };
-    await store.renew({ handle: `pawl1.${Buffer.from(JSON.stringify(fields)).toString("base64url")}` }, { key: "k", timeoutMs: 60_000, contact: {} });
+    await store.renew({ handle: `pawl1.${Buffer.from(JSON.stringify(fields)).toString("base64url")}` }, { key: "k", timeoutMs: 60_000, contact: new Contact() });
     assert.equal(timeouts.mock.calls.at(-1).arguments[1], want);
   }
 });

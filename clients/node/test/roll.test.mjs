@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { GoneError, inTime, packageTimers, RollClient } from "./internals.mjs";
+import { Contact, GoneError, inTime, packageTimers, RollClient } from "./internals.mjs";
 import { stage } from "./stage.mjs";
 
 const [ROLL_SLOT, LOCK_SLOT, HOUR] = [0, 1, 3_600_000];
@@ -48,7 +48,7 @@ function scene(t, { sharded = false, home = () => "" } = {}) {
     reloadSlots() {},
   };
   const client = new RollClient(store, { leastMs: 30_000, sharded, oneSlot: false });
-  const contact = { renewNow: (keys) => s.told.push(...keys) };
+  const contact = new Contact((keys) => s.told.push(...keys));
   const request = ({ id }) => ({ op: "acquire", call: { key: id, contact }, slot: LOCK_SLOT, end: s.now + 5000 });
 
   s.acquire = async (fields, send = async () => {}) => {

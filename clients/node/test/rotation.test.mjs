@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { decode, Rotation } from "./internals.mjs";
+import { Attempts, decode, responseOf } from "./internals.mjs";
 import { stage } from "./stage.mjs";
 
 const DENIAL = "the store redis does not permit it to this server";
@@ -53,6 +53,7 @@ test("a forbidden key is not retried", async (t) => {
 test("a waiter's first try is retried only if the password has worked before", () => {
   for (const reached of [false, true]) {
     const denied = () => decode("acquire", "", 502, JSON.stringify({ code: "denied", error: DENIAL }), true);
-    assert.throws(denied, (error) => new Rotation({ reached }, 30_000).mayExplain(error, 0, 0, 1) === reached);
+    const attempts = new Attempts({ waitMs: Infinity, ttlMs: 30_000, private: true });
+    assert.throws(denied, (error) => Boolean(attempts.after(responseOf(error), 1, reached)) === reached);
   }
 });

@@ -1,29 +1,25 @@
-import { onAbort } from "../runtime/abort.js";
-import { Cancellation } from "../runtime/cancellation.js";
-import { LONGEST_PAUSE } from "./claim.js";
-import { stopwatch } from "../runtime/clock.js";
 import { LockLostError, PawlError, UnavailableError } from "../errors.js";
-import { type ParsedHandle, parseHandle } from "../rules/handle.js";
 import { RenewedLease, usable } from "../hold/lease.js";
 import { ResumeLock } from "../hold/resume-lock.js";
-import { OutageWarning } from "./outage.js";
+import { closedError, LOOKUP_TIMEOUT, retry, type Server } from "../requests/server.js";
+import { LONGEST_PAUSE } from "../rules/attempts.js";
+import { type ParsedHandle, parseHandle } from "../rules/handle.js";
+import { onAbort } from "../runtime/abort.js";
+import { Cancellation } from "../runtime/cancellation.js";
+import { stopwatch } from "../runtime/clock.js";
+import { sleep } from "../runtime/timers.js";
 import { defaultPause } from "../store/pause.js";
 import { GoneError } from "../store/protocol.js";
-import type { Reporter } from "../observe/reporter.js";
-import { closedError, LOOK_TIMEOUT, retry, type Server } from "../requests/server.js";
-import { sleep } from "../runtime/timers.js";
+import { OutageWarning } from "./outage-warning.js";
+import type { Session, Settings } from "./spec.js";
 
 const PAUSE_POLL = 500;
 
-export interface ResumeSettings {
-  maxHoldMs: number;
-  autoRenew: boolean;
-  /** They end the call, but not the lease. */
-  signals: AbortSignal[];
-}
-
-/** Acquires a handle's resume lock, renews its lock, and returns a lease on it. A failure never releases the lock. */
-export function resume(server: Server, handle: string, label: string, settings: ResumeSettings, reporter?: Reporter): Promise<RenewedLease> {
+/**
+ * Acquires a handle's resume lock, renews its lock, and returns a lease on it. A failure never releases the lock. The
+ * signals of settings end the call, but not the lease.
+ */
+export function resume({ server, label, reporter }: Session, handle: string, settings: Settings): Promise<RenewedLease> {
   const resumption = new Resumption(server, handle, label, settings);
   return reporter ? reporter.acquire(resumption.key, () => resumption.run(), 0, settings.signals) : resumption.run();
 }
@@ -35,7 +31,7 @@ class Resumption {
   readonly #resumeLock: ResumeLock;
   readonly #ended = new Cancellation();
 
-  constructor(private readonly server: Server, private readonly handle: string, label: string, private readonly settings: ResumeSettings) {
+  constructor(private readonly server: Server, private readonly handle: string, label: string, private readonly settings: Settings) {
     this.#parsed = parseHandle(handle);
     this.key = this.#parsed.key;
     this.#resumeLock = new ResumeLock(server, this.#parsed, label);
@@ -92,7 +88,8 @@ class Resumption {
   /** Returns the lease, or the error of a pause. */
   async #attemptInTurn(): Promise<RenewedLease | UnavailableError> {
     try {
-      return await this.server.inTurn(this.server.queues.looks.join(), "resume", this.key, LOOK_TIMEOUT, () => this.#attempt(), this.#ended);
+      const turn = this.server.queues.lookups.join();
+      return await this.server.inTurn(turn, "resume", this.key, LOOKUP_TIMEOUT, () => this.#attempt(), this.#ended);
     } catch (error) {
       if (error instanceof UnavailableError && defaultPause(error) !== undefined) return error;
       throw error;
@@ -101,16 +98,18 @@ class Resumption {
 
   async #attempt(): Promise<RenewedLease> {
     this.#ended.throwIfAborted();
-    await this.#resumeLock.acquire(LOOK_TIMEOUT, this.#ended);
+    await this.#resumeLock.acquire(LOOKUP_TIMEOUT, this.#ended);
 
     const sinceSent = stopwatch();
-    const { left_ms, renew_within_ms } = await this.#resumeLock.renewBefore({ handle: this.handle }, LOOK_TIMEOUT, this.#ended);
+    const { left_ms, renew_within_ms } = await this.#resumeLock.renewBefore({ handle: this.handle }, LOOKUP_TIMEOUT, this.#ended);
     this.#ended.throwIfAborted();
-    if (sinceSent() >= (usable(left_ms) * 2) / 3) throw new UnavailableError(`resume ${JSON.stringify(this.key)}: the response arrived too late. Try again`);
+    const isTooLate = sinceSent() >= (usable(left_ms) * 2) / 3;
+    if (isTooLate) throw new UnavailableError(`resume ${JSON.stringify(this.key)}: the response arrived too late. Try again`);
 
     const { token, shared, once } = this.#parsed;
     const { maxHoldMs, autoRenew } = this.settings;
     const grant = { token, left_ms, renew_within_ms, waited_ms: 0, handle: this.handle.trim() };
-    return new RenewedLease(this.server, this.key, grant, sinceSent, { maxHoldMs, autoRenew, shared, once, label: "", resumeLock: this.#resumeLock });
+    const terms = { maxHoldMs, autoRenew, shared, once, label: "", resumeLock: this.#resumeLock };
+    return new RenewedLease(this.server, this.key, grant, sinceSent, terms);
   }
 }

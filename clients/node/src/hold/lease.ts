@@ -1,17 +1,17 @@
+import { LockLostError, UnavailableError, withKey } from "../errors.js";
+import type { Reporter } from "../observe/reporter.js";
+import { LOOKUP_TIMEOUT, type Server } from "../requests/server.js";
+import { parseHandle } from "../rules/handle.js";
 import { abortOverridden, lazySignal, override, type SignalName, signalOf } from "../runtime/abort.js";
 import { Cancellation } from "../runtime/cancellation.js";
 import { clamp, jitter, stopwatch, type Stopwatch } from "../runtime/clock.js";
-import { LockLostError, UnavailableError, withKey } from "../errors.js";
-import { Guard } from "../sql/fence.js";
-import { parseHandle } from "../rules/handle.js";
 import type { Remove } from "../runtime/list.js";
-import type { ResumeLock } from "./resume-lock.js";
-import { GoneError, mayHaveArrived } from "../store/protocol.js";
-import type { Reporter } from "../observe/reporter.js";
-import { LOOK_TIMEOUT, type Server } from "../requests/server.js";
-import type { Grant, Handle, Requests } from "../store/store.js";
 import { clearTimeout, nextTurn, setTimeout, sleep } from "../runtime/timers.js";
+import { Guard } from "../sql/fence.js";
+import { GoneError, mayHaveArrived } from "../store/protocol.js";
+import type { Grant, Handle, Requests } from "../store/store.js";
 import type { Dialect, Holder, Lease, Notice, Transaction } from "../types.js";
+import type { ResumeLock } from "./resume-lock.js";
 
 const TICK = 500; // Timers stop during system suspend, so a lease checks the clock at least this often.
 const RELEASE_FOR = 15_000;
@@ -187,8 +187,8 @@ export class RenewedLease implements Lease {
   readonly detach = async (): Promise<string> => {
     this.check();
 
-    const timeout = Math.min(this.#usableMs / 3, LOOK_TIMEOUT);
-    await this.#server.inTurn(this.#server.queues.looks.join(), "detach", this.key, timeout, async () => {
+    const timeout = Math.min(this.#usableMs / 3, LOOKUP_TIMEOUT);
+    await this.#server.inTurn(this.#server.queues.lookups.join(), "detach", this.key, timeout, async () => {
       const failure = await this.tryRenew(timeout, true);
       this.check();
       if (failure) throw withKey(failure, this.key);
@@ -208,8 +208,8 @@ export class RenewedLease implements Lease {
     new Guard(dialect, resource, { key: this.key, token: this.token, shared: this.#terms.shared }).run(transaction);
 
   /** Describes this holder, or returns undefined if the lease has ended or belongs to another store. */
-  holdIn(store: unknown): { shared: boolean; holder: Holder } | undefined {
-    if (store !== this.#server.store) return undefined;
+  holdIn(storeIdentity: unknown): { shared: boolean; holder: Holder } | undefined {
+    if (storeIdentity !== this.#server.storeIdentity) return undefined;
     if (this.#detectLoss() || this.#released) return undefined;
 
     const { shared, label } = this.#terms;

@@ -8,13 +8,13 @@
 // flight, the resume lock is left to expire, or that release could end the next resumed lease.
 import { createHash } from "node:crypto";
 
+import { LockHeldError, UnavailableError, withHolder } from "../errors.js";
+import type { Server } from "../requests/server.js";
+import type { ParsedHandle } from "../rules/handle.js";
 import type { Cancellation } from "../runtime/cancellation.js";
 import { newId } from "../runtime/claim-id.js";
 import { clamp } from "../runtime/clock.js";
-import { LockHeldError, UnavailableError, withHolder } from "../errors.js";
-import type { ParsedHandle } from "../rules/handle.js";
 import { GoneError, isDenial, LoginError } from "../store/protocol.js";
-import type { Server } from "../requests/server.js";
 import type { Answers, Handle, Requests } from "../store/store.js";
 
 const RELEASE_TIMEOUT = 1000;

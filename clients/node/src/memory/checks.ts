@@ -2,7 +2,7 @@
 import { inspect } from "node:util";
 
 import { PawlError } from "../errors.js";
-import { periodOf } from "../store/period.js";
+import { periodOf } from "../rules/period.js";
 import type { ClaimFields } from "../store/store.js";
 
 export const UNLIMITED = 2 ** 31 - 1;

@@ -1,7 +1,7 @@
 import { inspect, types } from "node:util";
 
-import { stopwatch } from "../runtime/clock.js";
 import { LockHeldError } from "../errors.js";
+import { stopwatch } from "../runtime/clock.js";
 import type { Observer } from "../types.js";
 
 const EVENTS = ["acquiring", "acquired", "notAcquired", "renewed", "renewFailed", "lost", "released"] as const;
@@ -27,7 +27,7 @@ export class Reporter {
   }
 
   /** Reports the start and the outcome of take, and then the events of its lease. */
-  async acquire<L extends Observable>(key: string, take: () => Promise<L>, waitMs = 0, signals: AbortSignal[] = []): Promise<L> {
+  async acquire<L extends Observable>(key: string, take: () => Promise<L>, waitMs = 0, signals: readonly AbortSignal[] = []): Promise<L> {
     const waited = stopwatch();
     this.report("acquiring", key);
     try {
@@ -41,7 +41,7 @@ export class Reporter {
   }
 
   /** Reports that an acquire with the limit waitMs has ended in error. */
-  reportFailure(key: string, waitedMs: number, error: unknown, waitMs: number, signals: AbortSignal[]): void {
+  reportFailure(key: string, waitedMs: number, error: unknown, waitMs: number, signals: readonly AbortSignal[]): void {
     this.report("notAcquired", key, waitedMs, resultOf(error, waitMs, signals), error);
   }
 
@@ -94,7 +94,7 @@ function methodsOf(object: object): string[] {
   return parent && Reflect.getPrototypeOf(parent) ? [...own, ...methodsOf(parent)] : own;
 }
 
-function resultOf(error: unknown, waitMs: number, signals: AbortSignal[]): string {
+function resultOf(error: unknown, waitMs: number, signals: readonly AbortSignal[]): string {
   if (signals.some((signal) => signal.aborted && signal.reason === error)) {
     return (error as Error | null)?.name === "TimeoutError" ? "timeout" : "canceled"; // as from AbortSignal.timeout
   }

@@ -1,6 +1,6 @@
 // The pawl_store_ metrics of prometheusObserver. They follow metrics/internal/measure.
-import type { PauseSeen, StoreWatch } from "../store/store.js";
 import { now } from "../runtime/timers.js";
+import type { PauseSeen, StoreWatch } from "../store/contact.js";
 
 type Labels = Record<string, string>;
 

@@ -1,9 +1,9 @@
 // Tells prometheusObserver how the store responds. Other clients have no StoreWatch.
 import { LockHeldError, UnavailableError } from "../errors.js";
+import { now } from "../runtime/timers.js";
+import type { StoreWatch } from "../store/contact.js";
 import { GoneError, isDenial } from "../store/protocol.js";
 import type { Reporter } from "./reporter.js";
-import type { StoreWatch } from "../store/store.js";
-import { now } from "../runtime/timers.js";
 
 /** The observer's method that returns the watch of a store. A symbol, so that a copy of the observer has it too. */
 export const WATCH_STORE = Symbol.for("pawlock.watchStore");

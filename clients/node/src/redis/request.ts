@@ -1,5 +1,5 @@
-import type { Call } from "../store/store.js";
 import { now, responseTimeout } from "../runtime/timers.js";
+import type { Call } from "../store/store.js";
 
 /** The longest timeout of a script. Redis rejects late duplicates of a released claim's acquire for twice this long. */
 export const SCRIPT_TIMEOUT = 5000;

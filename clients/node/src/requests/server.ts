@@ -1,15 +1,16 @@
+import { LockHeldError, PawlError, UnavailableError, withKey } from "../errors.js";
+import { watched } from "../observe/store-watch.js";
+import { RETRY_FOR } from "../rules/attempts.js";
 import type { Cancellation } from "../runtime/cancellation.js";
 import { stopwatch } from "../runtime/clock.js";
-import { LockHeldError, PawlError, UnavailableError, withKey } from "../errors.js";
 import { List } from "../runtime/list.js";
-import { GoneError, unavailable } from "../store/protocol.js";
-import { watched } from "../observe/store-watch.js";
-import type { Answers, Contact, Operations, Requests, Shown, Store, StoreWatch } from "../store/store.js";
 import { nextTurn, sleep } from "../runtime/timers.js";
-import type { Queues, Turn } from "../store/turns.js";
+import { Contact, type StoreWatch } from "../store/contact.js";
+import { GoneError, unavailable } from "../store/protocol.js";
+import type { Answers, Operations, Requests, Shown, Store, Traits } from "../store/store.js";
+import type { Queue, Queues, Turn } from "../store/turns.js";
 
-export const RETRY_FOR = 5000; // Errors are retried this long even if the wait is shorter, to survive a server restart.
-export const LOOK_TIMEOUT = 12_000; // The server gives its store ten seconds.
+export const LOOKUP_TIMEOUT = 12_000; // The server gives its store ten seconds.
 const WITHDRAW_FIRST_FOR = 1000; // Slow withdrawals delay the releases of a closing client by at most this.
 const MEASURED = ["acquire", "renew", "release"];
 const NO_TURN = "the earlier requests of this process got no response in time";
@@ -21,13 +22,12 @@ export interface Run {
   ended(): Promise<void>;
 }
 
-/** Sends the requests of one client to its store. */
-export class Server implements Contact {
+/** Sends the requests of one client to its store, and keeps the waits and leases that closing the client must end. */
+export class Server {
   readonly private: boolean;
   readonly isChildProcess: boolean;
-  /** True once a shared server has accepted a connection, or any other store has itself responded. */
-  reached = false;
-  warnedOfOutage = false;
+  readonly traits: Traits;
+  readonly contact: Contact;
   /** For each acquire in progress, the function that cancels it. */
   readonly waits = new List<() => Promise<unknown>>();
   /** For each lease, the function that ends it. */
@@ -35,7 +35,7 @@ export class Server implements Contact {
   readonly leases = new List<{ key: string; tryRenew(): Promise<unknown>; hurry(): void }>();
   readonly runs = new List<Run>();
   /** Identifies the store: clients of the same server have the same value. */
-  readonly store: unknown;
+  readonly storeIdentity: unknown;
   /** The store's name for messages, without its password. */
   readonly storeName: string;
   readonly queues: Queues;
@@ -46,16 +46,18 @@ export class Server implements Contact {
    * release could wake one of those waiters, and get it a grant after its withdrawal.
    */
   withdrawing?: Promise<unknown>;
-  #place?: Store;
+  #store?: Store; // undefined once the client has disconnected
   #disconnected?: Promise<void>;
 
-  constructor(place: Store, readonly retryMs?: number, readonly watch?: StoreWatch) {
-    this.#place = place;
-    this.queues = place.queues;
-    this.store = place.store;
-    this.storeName = place.storeName;
-    this.private = place.private;
-    this.isChildProcess = place.isChildProcess ?? false;
+  constructor(store: Store, readonly retryMs?: number, watch?: StoreWatch) {
+    this.#store = store;
+    this.queues = store.queues;
+    this.traits = store.traits;
+    this.storeIdentity = store.identity;
+    this.storeName = store.storeName;
+    this.private = store.private;
+    this.isChildProcess = store.isChildProcess ?? false;
+    this.contact = new Contact((keys) => this.#renewNow(keys), watch);
   }
 
   /** Ends all waits and leases. It disconnects and resolves when the last run has released its lock. */
@@ -79,21 +81,21 @@ export class Server implements Contact {
 
   async #disconnect(): Promise<void> {
     await Promise.all(this.runs.values().map((run) => run.ended()));
-    const place = this.#place;
-    this.#place = undefined;
-    await place?.close();
+    const store = this.#store;
+    this.#store = undefined;
+    await store?.close();
   }
 
-  renewNow(keys: Set<string>): void {
+  #renewNow(keys: Set<string>): void {
     for (const lease of this.leases.values()) if (keys.has(lease.key)) lease.hurry();
   }
 
   async holders(key: string): Promise<Shown[]> {
-    return (await retry(() => this.post("lock", key, undefined, LOOK_TIMEOUT))).holders;
+    return (await retry(() => this.post("lock", key, undefined, LOOKUP_TIMEOUT))).holders;
   }
 
   async askRelease(key: string, request: Requests["ask"]): Promise<void> {
-    await retry(() => this.post("ask", key, request, LOOK_TIMEOUT));
+    await retry(() => this.post("ask", key, request, LOOKUP_TIMEOUT));
   }
 
   /**
@@ -102,7 +104,7 @@ export class Server implements Contact {
    */
   async forceRelease(key: string, request: Requests["force"]): Promise<boolean> {
     try {
-      await this.post("force", key, request, LOOK_TIMEOUT);
+      await this.post("force", key, request, LOOKUP_TIMEOUT);
       return true;
     } catch (error) {
       if (error instanceof GoneError) return false;
@@ -112,15 +114,23 @@ export class Server implements Contact {
 
   /** Sends one request. After an UnavailableError its outcome is unknown, and it is safe to retry. */
   post<Op extends keyof Requests>(op: Op, key: string, request: Requests[Op], timeoutMs: number, signal?: Cancellation): Promise<Answers[Op]> {
-    const send = (): Promise<Answers[Op]> => {
-      const operations: Operations | undefined = this.#place;
-      const answer = operations?.[op](request, { key, timeoutMs, signal, contact: this }) ?? Promise.reject(closedError(op, key));
-      return this.watch && MEASURED.includes(op) ? watched(this.watch, op, answer, () => signal?.aborted === true) : answer;
-    };
     // An acquire has already waited for its turn in Claim, and renewals have no concurrency limit.
-    if (op === "acquire" || op === "renew") return send();
-    const queue = op === "release" ? this.queues.releases : op === "withdraw" ? this.queues.withdrawals : this.queues.looks;
-    return this.inTurn(queue.join(), op, key, timeoutMs, send);
+    if (op === "acquire" || op === "renew") return this.#send(op, key, request, timeoutMs, signal);
+    return this.inTurn(this.#queueOf(op).join(), op, key, timeoutMs, () => this.#send(op, key, request, timeoutMs, signal));
+  }
+
+  #send<Op extends keyof Requests>(op: Op, key: string, request: Requests[Op], timeoutMs: number, signal?: Cancellation): Promise<Answers[Op]> {
+    const { contact } = this;
+    const operations: Operations | undefined = this.#store;
+    const answer = operations?.[op](request, { key, timeoutMs, signal, contact }) ?? Promise.reject(closedError(op, key));
+    if (!contact.watch || !MEASURED.includes(op)) return answer;
+    return watched(contact.watch, op, answer, () => signal?.aborted === true);
+  }
+
+  #queueOf(op: keyof Requests): Queue {
+    if (op === "release") return this.queues.releases;
+    if (op === "withdraw") return this.queues.withdrawals;
+    return this.queues.lookups;
   }
 
   /** Waits for turn, calls send, and leaves the queue. It gives up if no request ahead gets a response for timeoutMs. */
@@ -132,19 +142,25 @@ export class Server implements Contact {
         await nextTurn();
         signal?.throwIfAborted();
       }
-      for (let seen = -1; !turn.came; await turn.wait(timeoutMs, signal)) {
-        const place = this.#place;
-        if (!place) throw closedError(op, key);
-        if (seen === queue.answers) throw unavailable(`${op} ${JSON.stringify(key)} at ${place.name}: ${NO_TURN}. ${place.advice}`, false);
-        seen = queue.answers;
+
+      let answersSeen: number | undefined;
+      while (!turn.came) {
+        const store = this.#store;
+        if (!store) throw closedError(op, key);
+        const isStuck = queue.answers === answersSeen;
+        if (isStuck) throw unavailable(`${op} ${JSON.stringify(key)} at ${store.name}: ${NO_TURN}. ${store.advice}`, false);
+
+        answersSeen = queue.answers;
+        await turn.wait(timeoutMs, signal);
       }
+
       const answer = await send();
-      queue.answers++;
+      queue.noteAnswer();
       return answer;
     } catch (error) {
       // A waiter that is still queued can fail with its signal's reason, which may be another lock's LockHeldError.
       const isRefusal = error instanceof LockHeldError || error instanceof GoneError;
-      if (turn.came && isRefusal) queue.answers++;
+      if (turn.came && isRefusal) queue.noteAnswer();
       throw withKey(error, key);
     } finally {
       turn.leave();

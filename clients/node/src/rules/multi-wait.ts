@@ -13,19 +13,6 @@ export function patience(limitMs: number): number {
   return Math.min(limitMs / 2, LONGEST_PATIENCE);
 }
 
-/** Reports whether a multi takes its keys in order from the start, because the store's writes are too costly for rounds. */
-export function hasCostlyWrites(storeName: string): boolean {
-  return /^(the store )?(kubernetes|s3)(:|$)/.test(storeName);
-}
-
-/**
- * Reports whether a multi must neither pause nor wait in the lobby. If SQL, NATS, Kubernetes or S3 loses a lock, only clients with
- * a place in its queue keep away from the holder. A shared server may use any of them.
- */
-export function mustQueue(storeName: string): boolean {
-  return !/^(the store )?(redis|redlock|valkey|etcd|zk|file|mem)|^Redis at |^the MemoryClient$/.test(storeName);
-}
-
 /** A round of concurrent tries that did not get all keys. */
 export interface Round {
   keys: number;
@@ -39,7 +26,7 @@ export interface Round {
   failed: boolean;
   /** The lobby admitted the multi although another multi of its client uses one of its keys. */
   rival: boolean;
-  /** See the function mustQueue. */
+  /** Only a place in the queue protects the holder if the store loses its lock: see Traits.waitersHoldBack. */
   mustQueue: boolean;
   /** How often the multi has queued so far. */
   turns: number;
@@ -80,7 +67,7 @@ function isLastTurn({ keys, turns, shared, lastTurnMs, patienceLeftMs }: Round):
   return turns >= MOST_TURNS || shared || keys * lastTurnMs >= patienceLeftMs;
 }
 
-/** One call of a multi, from its arrival until it fails or releases its keys. */
+/** One call of a multi, from its arrival until it fails or releases its keys. Only its Lobby changes it. */
 export class Visit {
   admitted = false;
   /** When it was admitted, another admitted visit had one of its keys. */
@@ -89,11 +76,9 @@ export class Visit {
   tolerated = 0;
   /** The keys on which it does not count: see Lobby.narrow. */
   spared: string[] = [];
-  /** Called if the departure of another visit admits it. */
-  wake?: () => void;
 
-  /** keys are those that it wants exclusively. */
-  constructor(readonly keys: string[]) {}
+  /** keys are those that it wants exclusively. wake is called if the departure of another visit admits it. */
+  constructor(readonly keys: string[], readonly wake?: () => void) {}
 }
 
 /** The visits that have one key. */

@@ -1,8 +1,9 @@
 // The responses of pawl serve, and the errors that they stand for. See serve/openapi.yaml.
 import { LockHeldError, PawlError, UnavailableError, withHolder } from "../errors.js";
-import { paused } from "./pause.js";
-import type { Answers, Shown } from "./store.js";
+import type { Response } from "../rules/attempts.js";
 import type { Holder } from "../types.js";
+import { defaultPause, paused } from "./pause.js";
+import type { Answers, Shown } from "./store.js";
 
 export interface Responses extends Omit<Answers, "force"> {
   "force-release": object;
@@ -17,6 +18,10 @@ const FIELDS: Record<keyof Responses, Record<string, string>> = {
   "force-release": {},
   lock: { holders: "object" },
 };
+
+/** The statuses with which the server passes on a response of its store: done, gone and locked. */
+export const STORE_STATUSES = [200, 410, 423];
+
 /** Matches the code of an error that a wrong certificate or scheme causes. */
 export const TLS_FAILURE = /CERT|SIGNATURE|^ERR_SSL|^EPROTO$/;
 
@@ -60,6 +65,15 @@ export class OverdueError extends LockHeldError {
 /** The store has rejected the user name or the password. */
 export class LoginError extends PawlError {}
 
+/** Classifies the error of an acquire request. */
+export function responseOf(error: unknown): Response {
+  if (error instanceof BlockedError) return "blocked";
+  if (error instanceof LockHeldError) return "held";
+  if (error instanceof UnavailableError) return defaultPause(error) ? "paused" : "unavailable";
+  if (error instanceof LoginError) return "login-failed";
+  return isDenial(error) ? "denied" : "refused";
+}
+
 export function firstHolder(holders?: Shown[]): Holder | undefined {
   return holders?.[0]?.holder ? holderOf(holders[0]) : undefined;
 }
@@ -81,47 +95,72 @@ export function holderOf({ holder: name, label, token, left_ms, age_ms = -1, don
   return holder;
 }
 
+type Answer = Record<string, unknown>;
+
+/** Returns the answer in a response of pawl serve, or throws its error. `what` describes the request. */
 export function decode(op: keyof Responses, what: string, status: number, text: string, isPrivate: boolean): object {
-  let answer: Record<string, unknown> | undefined;
+  const answer = parseAnswer(text);
+  if (answer && status === 200 && isComplete(op, answer)) return answer;
+
+  const isTruncated = !answer && STORE_STATUSES.includes(status) && /^(\{|$)/.test(text);
+  if (isTruncated) throw new UnavailableError(`${what}: the response was truncated`);
+
+  const said = answer?.summary ?? answer?.error;
+  const why = typeof said === "string" ? said : "the response is not from pawl serve. Check the URL and the proxy";
+  const rejection = answer && rejectionIn(answer, status, why);
+  if (rejection) throw rejection;
+
+  const message = isPrivate ? why : `${what}: status ${status}: ${why}`;
+  throw failureIn(answer ?? {}, status, message, isPrivate);
+}
+
+/** Returns undefined unless text is JSON. The token is read from the text, because a number would round it. */
+function parseAnswer(text: string): Answer | undefined {
   try {
     const token = /"token"\s*:\s*(\d+)/.exec(text)?.[1];
-    answer = Object(JSON.parse(text)) as Record<string, unknown>;
+    const answer = Object(JSON.parse(text)) as Answer;
     answer.token = token && BigInt(token);
+    return answer;
   } catch {
-    if ([200, 410, 423].includes(status) && /^(\{|$)/.test(text)) {
-      throw new UnavailableError(`${what}: the response was truncated`);
-    }
+    return undefined;
   }
-  let why = "the response is not from pawl serve. Check the URL and the proxy";
-  if (answer) {
-    const complete = Object.entries(FIELDS[op]).every(([name, type]) => typeof answer[name] === type);
-    if (status === 200 && complete) return answer;
-    const said = answer.summary ?? answer.error;
-    if (typeof said === "string") why = said;
-    if (status === 423 && answer.blocked === true) throw new BlockedError(why);
-    if (status === 423) throw heldError(why, answer.holders as Shown[] | undefined, answer.overrun === true);
-    if (answer.code === "holder_changed") throw new GoneError(why, "expired", false);
-    if (status === 410) {
-      const reason = typeof answer.reason === "string" ? answer.reason : "expired";
-      throw new GoneError(why, reason, answer.repeated === true);
-    }
+}
+
+function isComplete(op: keyof Responses, answer: Answer): boolean {
+  return Object.entries(FIELDS[op]).every(([name, type]) => typeof answer[name] === type);
+}
+
+/** Returns the error if the store has said that the key is held, or that the claim is gone. */
+function rejectionIn(answer: Answer, status: number, why: string): PawlError | undefined {
+  if (status === 423 && answer.blocked === true) return new BlockedError(why);
+  if (status === 423) return heldError(why, answer.holders as Shown[] | undefined, answer.overrun === true);
+  if (answer.code === "holder_changed") return new GoneError(why, "expired", false);
+  if (status !== 410) return undefined;
+
+  const reason = typeof answer.reason === "string" ? answer.reason : "expired";
+  return new GoneError(why, reason, answer.repeated === true);
+}
+
+/** Returns the error of a request that was invalid or has failed. */
+function failureIn(answer: Answer, status: number, message: string, isPrivate: boolean): Error {
+  const { code, field, paused_ms, retry_after_ms } = answer;
+  if (field === "ttl_ms" || field === "every_ms") return new RangeError(message);
+  if (status === 503 && typeof paused_ms === "number") {
+    return paused(unavailable(message, false), { leftMs: paused_ms, atLeastMs: 0, reason: String(answer.pause_reason) });
   }
-  const code = answer?.code;
-  const message = isPrivate ? why : `${what}: status ${status}: ${why}`;
-  if (answer?.field === "ttl_ms" || answer?.field === "every_ms") throw new RangeError(message);
-  if (status === 503 && typeof answer?.paused_ms === "number") {
-    throw paused(unavailable(message, false), { leftMs: answer.paused_ms, atLeastMs: 0, reason: String(answer.pause_reason) });
+  if (code === "not_done" && typeof retry_after_ms === "number") {
+    return Object.assign(unavailable(message, false), { retryAfterMs: retry_after_ms }); // an explicit quarantine
   }
-  if (code === "not_done" && typeof answer?.retry_after_ms === "number") {
-    throw Object.assign(unavailable(message, false), { retryAfterMs: answer.retry_after_ms }); // an explicit quarantine
-  }
-  if (status === 408 || status === 429 || code === "not_done" || code === "stopping") throw unavailable(message, false);
+  const wasNotExecuted = status === 408 || status === 429 || code === "not_done" || code === "stopping";
+  if (wasNotExecuted) return unavailable(message, false);
+
   // A shared server's store credentials may be fixed while the caller waits, so a denial there is temporary. A private
   // server has this process's own credentials, so its denial is final.
-  const passing = (status === 500 || status >= 502) && !(isPrivate && code === "denied");
-  const error = new (passing ? UnavailableError : PawlError)(message);
+  const isFinalDenial = isPrivate && code === "denied";
+  const isServerError = status === 500 || status >= 502;
+  const error = isServerError && !isFinalDenial ? new UnavailableError(message) : new PawlError(message);
   if (code === "denied") denials.add(error);
-  throw error;
+  return error;
 }
 
 export function heldError(why: string, holders: Shown[] | undefined, overrun: boolean): LockHeldError {

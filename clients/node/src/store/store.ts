@@ -1,7 +1,8 @@
 // The interface that claims and leases use. Its implementations are HttpStore, RedisStore and MemoryStore.
 import type { Cancellation } from "../runtime/cancellation.js";
-import type { Queues } from "./turns.js";
 import type { Notice } from "../types.js";
+import type { Contact } from "./contact.js";
+import type { Queues } from "./turns.js";
 
 /** What a claim asks for. The names are those of serve/openapi.yaml. */
 export interface ClaimFields {
@@ -71,17 +72,6 @@ export interface Answers {
   force: object;
 }
 
-/** What one client has learnt from its requests. The store updates it. */
-export interface Contact {
-  /** The address has responded at least once, so it is not mistyped. */
-  reached: boolean;
-  /** A waiter has warned of an outage since the last response of the store. */
-  warnedOfOutage: boolean;
-  /** Renews the client's leases on these keys ahead of time, because the store may have lost them. */
-  renewNow?(keys: Set<string>): void;
-  readonly watch?: StoreWatch;
-}
-
 export interface Call {
   key: string;
   timeoutMs: number;
@@ -92,36 +82,40 @@ export interface Call {
 /** Each rejects with LockHeldError, GoneError, UnavailableError or, if a retry won't help, another PawlError. */
 export type Operations = { [Op in keyof Requests]: (request: Requests[Op], call: Call) => Promise<Answers[Op]> };
 
+/** What decides how a multi waits: see Go's driver.Traits. */
+export interface Traits {
+  /** Writes are too costly for rounds of tries, so a multi takes its keys in order from the start. */
+  readonly costlyWrites: boolean;
+  /**
+   * If the store loses a lock, only clients with a place in its queue keep away from the holder. A multi must therefore
+   * neither pause nor wait in the lobby.
+   */
+  readonly waitersHoldBack: boolean;
+}
+
+export const NO_TRAITS: Traits = { costlyWrites: false, waitersHoldBack: false };
+
+/** For a server that does not tell its traits. They are safe on every store. */
+export const ASSUMED_TRAITS: Traits = { costlyWrites: false, waitersHoldBack: true };
+
 /** How messages name a store, and what its clients share. */
 export interface StoreInfo {
   /** This process has its own connections to the store, and its own credentials. */
   readonly private: boolean;
   /** Requests go to a private server, which this process starts again if it has exited. */
   readonly isChildProcess?: boolean;
+  /** Names the destination of requests in their errors. */
   readonly name: string;
+  /** What to do if a request gets no response. */
   readonly advice: string;
   /** Identifies the store: clients of the same server have the same value. */
-  readonly store: unknown;
+  readonly identity: unknown;
   /** The store's name for messages, without its password. */
   readonly storeName: string;
+  readonly traits: Traits;
   readonly queues: Queues;
   /** Each client calls it once. */
   close(): void | Promise<void>;
 }
 
 export interface Store extends StoreInfo, Operations {}
-
-/** A pause of Redis that has delayed a request. */
-export interface PauseSeen {
-  beganAgoMs: number;
-  /** As far as is known, from its beginning. */
-  lastsMs: number;
-  /** At most; 0 if it is over. */
-  leftMs: number;
-}
-
-/** Hears how the store responds. See store-watch.ts. */
-export interface StoreWatch {
-  answered(op: string, tookMs: number | undefined, served: boolean): void;
-  paused(pause: PauseSeen): void;
-}

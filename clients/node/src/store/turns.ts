@@ -3,9 +3,9 @@
 import { readFileSync } from "node:fs";
 
 import type { Cancellation } from "../runtime/cancellation.js";
-import type { Stopwatch } from "../runtime/clock.js";
 import { List, type Remove } from "../runtime/list.js";
 import { clearTimeout, setTimeout } from "../runtime/timers.js";
+import { Outage } from "./outage.js";
 
 // Bun 1.3 sends at most 256 concurrent requests, so with more waiters than that, renewals would queue behind them.
 const MOST = process.versions.bun ? 16 : 256;
@@ -36,7 +36,7 @@ export class Queues {
   readonly tries: Queue;
   readonly releases: Queue;
   readonly withdrawals: Queue;
-  readonly looks: Queue;
+  readonly lookups: Queue;
   readonly manualRenewals: Queue;
   readonly #keys = new Map<string, Queue>();
 
@@ -46,7 +46,7 @@ export class Queues {
     this.tries = new Queue(atOnce);
     this.releases = new Queue(atOnce);
     this.withdrawals = new Queue(atOnce);
-    this.looks = new Queue(atOnce);
+    this.lookups = new Queue(atOnce);
     this.manualRenewals = new Queue(atOnce);
   }
 
@@ -56,9 +56,13 @@ export class Queues {
    */
   joinKey(key: string, shares: number, timed: boolean): Turn {
     const name = `${timed} ${key}`; // Timed waiters have a separate queue, or they would time out behind the others.
-    const queue = this.#keys.get(name) ?? new Queue(this.atOnce, () => this.#keys.delete(name));
-    queue.known = this.#keys.get(`${!timed} ${key}`)?.known ?? queue.known;
-    this.#keys.set(name, queue);
+    let queue = this.#keys.get(name);
+    if (!queue) {
+      const otherQueue = this.#keys.get(`${!timed} ${key}`);
+      queue = new Queue(this.atOnce, () => this.#keys.delete(name), otherQueue?.outage);
+      this.#keys.set(name, queue);
+    }
+
     if (!timed) return queue.join(Math.max(Math.floor(this.atOnce / shares), 1));
     return queue.join(1, false, (asking) => asking <= shares || this.#isFairShare(queue, asking));
   }
@@ -77,28 +81,26 @@ export class Queues {
   }
 }
 
-/** Requests that have failed in a row. */
-export interface Outage {
-  message: string;
-  failures: number;
-  lasted: Stopwatch;
-  /** The client of one of these requests has reached the server before, so the address is right. */
-  reached?: boolean;
-}
-
 /** A weighted FIFO semaphore. A turn "comes" when the turns admitted before it leave enough capacity for its weight. */
 export class Queue {
-  /** In a key's queue: the outage that its waiters have seen since the last response. Both queues of the key share it. */
-  known: { outage?: Outage } = {};
-  /** In a request queue: how many requests have got a response. */
-  answers = 0;
   /** The waiting turns, urgent and normal. The lists are created on first use, because an uncontended key never needs them. */
   #waiting?: [List<Turn>, List<Turn>];
   #length = 0;
   #used = 0;
   #admitted = 0;
+  #answers = 0;
 
-  constructor(readonly capacity: number, private readonly onEmpty?: () => void) {}
+  /** `outage` is what the waiters in a key's queue have seen of the store. Both queues of the key share it. */
+  constructor(readonly capacity: number, private readonly onEmpty?: () => void, readonly outage = new Outage()) {}
+
+  /** In a request queue: how many requests have got a response. */
+  get answers(): number {
+    return this.#answers;
+  }
+
+  noteAnswer(): void {
+    this.#answers++;
+  }
 
   get full(): boolean {
     return this.#used === this.capacity;
@@ -118,7 +120,7 @@ export class Queue {
     const turn = new Turn(this, weight, allows);
     if (this.#length > this.#admitted || !this.#admit(turn)) {
       this.#waiting ??= [new List(), new List()];
-      turn.dequeue = this.#waiting[urgent ? 0 : 1].add(turn);
+      turn.enqueue(this.#waiting[urgent ? 0 : 1]);
     }
     this.#length++;
     return turn;
@@ -126,7 +128,7 @@ export class Queue {
 
   remove(turn: Turn): void {
     this.#length--;
-    turn.dequeue?.();
+    turn.dequeue();
     if (turn.came) {
       this.#used -= turn.weight;
       this.#admitted--;
@@ -134,7 +136,7 @@ export class Queue {
     for (const waiting of this.#waiting ?? []) {
       for (let head = waiting.first; head; head = waiting.first) {
         if (!this.#admit(head)) return;
-        head.dequeue?.();
+        head.dequeue();
       }
     }
     if (this.#used === 0) this.onEmpty?.();
@@ -153,12 +155,20 @@ export class Queue {
 /** A place in a queue. */
 export class Turn {
   came = false;
-  /** Takes the turn out of its queue's list, if it has had to wait. */
-  dequeue?: Remove;
+  #dequeue?: Remove;
   #left = false;
   #wake?: () => void;
 
   constructor(readonly queue: Queue, readonly weight: number, readonly allows?: (turns: number) => boolean) {}
+
+  enqueue(waiting: List<Turn>): void {
+    this.#dequeue = waiting.add(this);
+  }
+
+  /** Takes the turn out of its queue's list, if it has had to wait. */
+  dequeue(): void {
+    this.#dequeue?.();
+  }
 
   come(): void {
     this.came = true;

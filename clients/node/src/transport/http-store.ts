@@ -1,12 +1,11 @@
 import { PawlError } from "../errors.js";
-import { decode, type Responses, TLS_FAILURE, unavailable } from "../store/protocol.js";
-import type { Answers, Call, Requests, Store, StoreWatch } from "../store/store.js";
-import type { Request, Transport } from "./transport.js";
+import type { StoreWatch } from "../store/contact.js";
+import { decode, type Responses, STORE_STATUSES, TLS_FAILURE, unavailable } from "../store/protocol.js";
+import type { Answers, Call, Requests, Store, Traits } from "../store/store.js";
 import type { Queues } from "../store/turns.js";
+import type { Request, Transport } from "./transport.js";
 
 const SINGLE_USE = { "Pawl-Single-Use": "true" };
-// The version that has late_ms. An older server then refuses a once job at once, and not first in an outage.
-const ONCE_API = 3;
 
 /** A store behind a pawl serve, shared or private. */
 export class HttpStore implements Store {
@@ -14,7 +13,8 @@ export class HttpStore implements Store {
   readonly isChildProcess: boolean;
   readonly name: string;
   readonly advice: string;
-  readonly store: unknown;
+  readonly identity: unknown;
+  readonly traits: Traits;
   readonly storeName: string;
   readonly queues: Queues;
   readonly #transport: Transport;
@@ -25,13 +25,14 @@ export class HttpStore implements Store {
     this.isChildProcess = transport.private;
     this.name = transport.name;
     this.advice = transport.advice;
-    this.store = transport.store;
+    this.identity = transport.identity;
+    this.traits = transport.traits;
     this.storeName = transport.storeName;
     this.queues = transport.queues;
   }
 
   acquire(request: Requests["acquire"], call: Call): Promise<Answers["acquire"]> {
-    return this.#send("acquire", request.every_ms ? { ...request, api: ONCE_API } : request, call);
+    return this.#send("acquire", request, call);
   }
 
   withdraw(request: Requests["withdraw"], call: Call): Promise<object> {
@@ -70,18 +71,18 @@ export class HttpStore implements Store {
     const path = body ? op : `${op}?key=${encodeURIComponent(key)}`;
     const request: Request = { path, body, headers, timeoutMs, signal, sent: false };
     const what = `${op} ${JSON.stringify(key)} at ${this.name}`;
-    const [status, text] = await this.#transport.exchange(request, () => (contact.reached = true)).catch((cause: unknown) => {
+    const [status, text] = await this.#transport.exchange(request, () => contact.noteReached()).catch((cause: unknown) => {
       const { code = "", message } = cause as NodeJS.ErrnoException;
+      if (TLS_FAILURE.test(code)) throw new PawlError(`${what}: ${message}. Check the URL and the tls option`, { cause });
+
       // Bun 1.3 emits no connect event, so only the error code shows whether a connection was made.
-      if (code === "ECONNREFUSED") request.sent = false;
-      if (code === "ECONNRESET") contact.reached ||= !this.private;
-      throw TLS_FAILURE.test(code)
-        ? new PawlError(`${what}: ${message}. Check the URL and the tls option`, { cause })
-        : unavailable(`${what}: ${message || code}. ${this.advice}`, request.sent, { cause });
+      if (code === "ECONNRESET" && !this.private) contact.noteReached();
+      const mayHaveArrived = request.sent && code !== "ECONNREFUSED";
+      throw unavailable(`${what}: ${message || code}. ${this.advice}`, mayHaveArrived, { cause });
     });
-    const storeAnswered = [200, 410, 423].includes(status);
-    if (storeAnswered) contact.warnedOfOutage = false;
-    contact.reached ||= !this.private || storeAnswered || text.includes('"starting":true');
+
+    if (STORE_STATUSES.includes(status)) contact.noteServed();
+    else if (!this.private || text.includes('"starting":true')) contact.noteReached();
     if (contact.watch && op === "acquire") notePause(contact.watch, text);
     return decode(op, what, status, text, this.private) as Responses[Op];
   }

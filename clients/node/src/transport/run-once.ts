@@ -5,27 +5,35 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 
 interface Outcome {
-  error?: Error;
+  error?: NodeJS.ErrnoException;
   status: number | null;
+  stdout: string;
   stderr: string;
 }
 
 /**
- * Runs a program until it exits. Its standard error is a file, because spawnSync would wait until a pipe is closed. A
- * password command inherits that stream, and may leave a process behind, such as an agent.
+ * Runs a program until it exits. Its output goes to files, because spawnSync would wait until a pipe is closed. A
+ * password command inherits standard error, and may leave a process behind, such as an agent.
  */
 export function runOnce(program: string, args: string[], options: SpawnSyncOptions): Outcome {
-  const file = anonymousFile();
-  if (file === undefined) return spawnSync(program, args, { ...options, encoding: "utf8" }); // The server explains a bad TMPDIR.
-
+  const stdout = anonymousFile();
+  const stderr = anonymousFile();
   try {
-    const { error, status } = spawnSync(program, args, { ...options, stdio: ["pipe", "ignore", file] });
-    const text = Buffer.alloc(fstatSync(file).size);
-    readSync(file, text, 0, text.length, 0);
-    return { error, status, stderr: text.toString() };
+    if (stdout === undefined || stderr === undefined) {
+      return spawnSync(program, args, { ...options, encoding: "utf8" }); // The server explains a bad TMPDIR.
+    }
+    const { error, status } = spawnSync(program, args, { ...options, stdio: ["pipe", stdout, stderr] });
+    return { error, status, stdout: readAll(stdout), stderr: readAll(stderr) };
   } finally {
-    closeSync(file);
+    if (stdout !== undefined) closeSync(stdout);
+    if (stderr !== undefined) closeSync(stderr);
   }
+}
+
+function readAll(file: number): string {
+  const text = Buffer.alloc(fstatSync(file).size);
+  readSync(file, text, 0, text.length, 0);
+  return text.toString();
 }
 
 function anonymousFile(): number | undefined {

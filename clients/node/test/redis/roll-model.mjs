@@ -10,6 +10,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 
 const load = createRequire(`${process.argv[2]}/index.js`);
 const timers = load("./runtime/timers.js");
+const { Contact } = load("./store/contact.js");
 const { GoneError, unavailable } = load("./store/protocol.js");
 const { inTime } = load("./redis/request.js");
 const { RollClient } = load("./redis/roll/client.js");
@@ -83,7 +84,7 @@ function newClient(client) {
 async function call({ id, client, op, claim, timeoutMs }) {
   if (!clients.has(client)) clients.set(client, newClient(client));
   const roll = clients.get(client);
-  const request = { op, call: { key: claim?.key, contact: {} }, slot: 0, end: now + timeoutMs };
+  const request = { op, call: { key: claim?.key, contact: new Contact() }, slot: 0, end: now + timeoutMs };
 
   const send = async ({ tickets } = {}) => {
     const { result, master, token, grantedAt } = await ask({ client, op: "send", call: id, ticket: tickets });

@@ -2,8 +2,8 @@
 // clients. A RollClient registers there, sends heartbeats, and tells a new master what it has lost. It reaches Redis only
 // through a RollStore. Its Go counterpart is redis/internal/roll, and redis/internal/rollmodel runs both.
 import { UnavailableError } from "../../errors.js";
-import { GoneError, unavailable } from "../../store/protocol.js";
 import { now } from "../../runtime/timers.js";
+import { GoneError, unavailable } from "../../store/protocol.js";
 import { ignore } from "../library.js";
 import type { Request } from "../request.js";
 import { keepsBeingReplaced, notSent, pauseError, throwUnlessOneShard, UnknownMaster } from "./errors.js";

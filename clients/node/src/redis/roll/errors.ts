@@ -1,7 +1,7 @@
 import { UnavailableError } from "../../errors.js";
+import { now } from "../../runtime/timers.js";
 import { describePause, paused } from "../../store/pause.js";
 import { unavailable } from "../../store/protocol.js";
-import { now } from "../../runtime/timers.js";
 import { describe, type Request, Timeout } from "../request.js";
 import type { Pause } from "./member.js";
 
@@ -30,7 +30,7 @@ export function notSent(request: Request, error: unknown): unknown {
 }
 
 export function pauseError(request: Request, { earliest, latest, why }: Pause): UnavailableError {
-  request.call.contact.reached = true;
+  request.call.contact.noteReached();
   const pause = { leftMs: Math.max(latest - now(), 1), atLeastMs: Math.max(earliest - now(), 0), reason: why };
   return paused(unavailable(`${describe(request)}: Redis is ${describePause(pause)}`, false), pause);
 }

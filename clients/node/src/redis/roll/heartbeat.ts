@@ -2,6 +2,7 @@
 import { Cancellation } from "../../runtime/cancellation.js";
 import { newName } from "../../runtime/claim-id.js";
 import { clearInterval, clearTimeout, now, setInterval, setTimeout, testFakesTimers } from "../../runtime/timers.js";
+import { Contact } from "../../store/contact.js";
 import { ignore } from "../library.js";
 import type { Request } from "../request.js";
 import { HEARTBEAT_EVERY, REGISTER_EVERY } from "./member.js";
@@ -185,6 +186,6 @@ export class Heartbeats {
 }
 
 function requestFor({ slot }: Session, timeoutMs: number, background: boolean, signal?: Cancellation): Request {
-  const call = { key: "", timeoutMs, signal, contact: { reached: false, warnedOfOutage: false } };
+  const call = { key: "", timeoutMs, signal, contact: new Contact() };
   return { op: "heartbeat", call, slot, end: now() + timeoutMs, background };
 }

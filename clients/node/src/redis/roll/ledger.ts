@@ -1,5 +1,5 @@
 // A client's leases, without a clock or I/O. See redis/internal/roll/ledger.go. Times are in milliseconds.
-import type { Contact } from "../../store/store.js";
+import type { Contact } from "../../store/contact.js";
 import { HEARTBEAT_EVERY, LONGEST_LEASE } from "./member.js";
 
 const PLACE_LIFE = 6000;

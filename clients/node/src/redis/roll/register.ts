@@ -1,6 +1,6 @@
 // Checks in with a master, or signs off there. See redis/internal/roll/register.go and lookup.go.
-import type { Contact } from "../../store/store.js";
 import { now } from "../../runtime/timers.js";
+import type { Contact } from "../../store/contact.js";
 import type { Request } from "../request.js";
 import { keepsBeingReplaced } from "./errors.js";
 import { type Entry, keeps } from "./ledger.js";

@@ -1,4 +1,3 @@
-import type { UnavailableError } from "../errors.js";
 import type { Server } from "../requests/server.js";
 
 const WARN_AFTER = 5000;
@@ -14,15 +13,14 @@ export class OutageWarning {
   constructor(private readonly server: Server) {}
 
   /** Records a failed request, which was allowed to wait in the server for waitMs. */
-  noteFailure(error: UnavailableError, sent: number, waitMs: number, now: number): void {
+  noteFailure(error: Error, sent: number, waitMs: number, now: number): void {
     // The server reports a failure of its store only when the wait is over, so the outage may be as old as
     // the request. If a request fails earlier, as in a restart of the server, the outage begins now.
     const began = now >= sent + waitMs ? sent : now;
     this.#due = Math.min(this.#due, began + WARN_AFTER);
     if (this.#done || now < this.#due) return;
+
     this.#done = true;
-    if (this.server.warnedOfOutage) return;
-    this.server.warnedOfOutage = true;
-    process.emitWarning(`still waiting for ${this.server.storeName}: ${error.message}`, "PawlWarning");
+    this.server.contact.warnOfOutage(`still waiting for ${this.server.storeName}: ${error.message}`);
   }
 }

@@ -3,6 +3,8 @@ import type { RenewedLease } from "../hold/lease.js";
 
 const PATIENCE = 1000; // A test that releases its rival soon still sees the waiter get the lock.
 
+type Acquire = (waitMs: number) => Promise<RenewedLease>;
+
 /** The leases of a MemoryClient's `occupy`. A test of a held lock must not take the whole wait of the code under test. */
 export class Rivals {
   readonly #leases = new Map<string, RenewedLease>();
@@ -13,9 +15,12 @@ export class Rivals {
   }
 
   /** Calls acquire, but lets a wait that has a limit time out early if a rival still holds key. */
-  async shortenWait(key: string, waitMs: number, acquire: (waitMs: number) => Promise<RenewedLease>): Promise<RenewedLease> {
-    if (waitMs <= PATIENCE || waitMs === Infinity || !this.#holds(key)) return await acquire(waitMs);
+  shortenWait(key: string, waitMs: number, acquire: Acquire): Promise<RenewedLease> {
+    const isLongLimit = waitMs > PATIENCE && waitMs < Infinity;
+    return isLongLimit && this.#holds(key) ? this.#waitBriefly(key, waitMs, acquire) : acquire(waitMs);
+  }
 
+  async #waitBriefly(key: string, waitMs: number, acquire: Acquire): Promise<RenewedLease> {
     try {
       return await acquire(PATIENCE);
     } catch (error) {

@@ -1,5 +1,4 @@
 // The rules of a job that runs once per interval, as in Go's internal/period. pawl serve applies them itself.
-import type { Shown } from "./store.js";
 
 const LEAST_AFTER_GRANT = 6000;
 
@@ -20,7 +19,7 @@ export function periodAfterGrant(periodMs: number, lateMs: number): number {
 }
 
 /** Reports whether holder is a run that has not finished although the period is over. Other locks have the period 0. */
-export function isOverrun(periodMs: number, holder?: Shown): boolean {
+export function isOverrun(periodMs: number, holder?: { done?: boolean; age_ms?: number }): boolean {
   if (periodMs === 0 || !holder || holder.done) return false;
   return holder.age_ms !== undefined && holder.age_ms >= periodMs;
 }

@@ -4,21 +4,27 @@
 // because it lists the async functions that await the running one. Each `run` therefore awaits its work in its own wrapper
 // function. The wrapper has a unique name only during a check, because error trackers group errors by function name.
 import { DeadlockError, withHolder, withKey } from "../errors.js";
-import type { RenewedLease } from "./lease.js";
 import { callSites } from "../runtime/stack.js";
 import { nextTurn } from "../runtime/timers.js";
 import type { Holder } from "../types.js";
 
-const open = new Map<string, Map<RenewedLease, object>>(); // for each key, its leases and their wrapper functions
+/** What the check needs of a lease. */
+interface HeldLock {
+  readonly key: string;
+  /** Describes its holder, or returns undefined if the lease has ended or belongs to another store. */
+  holdIn(storeIdentity: unknown): { shared: boolean; holder: Holder } | undefined;
+}
+
+const open = new Map<string, Map<HeldLock, object>>(); // for each key, its leases and their wrapper functions
 const BLOCK = "pawlockRun";
 const named = <F>(block: F, value: string): F => Object.defineProperty(block, "name", { value });
 
 /** Calls work in a wrapper function, and records that this wrapper holds leases. */
-export async function within<T>(leases: readonly RenewedLease[], work: () => T | PromiseLike<T>): Promise<T> {
+export async function within<T>(leases: readonly HeldLock[], work: () => T | PromiseLike<T>): Promise<T> {
   const block = named(async () => await work(), BLOCK);
   // A transaction's body runs inside its run, whose wrapper must count again during the commit hooks.
   const outer = leases.map((lease) => open.get(lease.key)?.get(lease));
-  for (const lease of leases) open.set(lease.key, (open.get(lease.key) ?? new Map<RenewedLease, object>()).set(lease, block));
+  for (const lease of leases) open.set(lease.key, (open.get(lease.key) ?? new Map<HeldLock, object>()).set(lease, block));
   try {
     return await block();
   } finally {
@@ -35,10 +41,10 @@ export async function within<T>(leases: readonly RenewedLease[], work: () => T |
  * Rejects with DeadlockError if the enclosing runs leave no room in a lock that admits `shares` holders. Otherwise it
  * returns the outermost one's holder, if any holds key.
  */
-export async function refuseDeadlock(store: unknown, key: string, shares: number, signals: AbortSignal[]): Promise<Holder | undefined> {
+export async function refuseDeadlock(storeIdentity: unknown, key: string, shares: number, signals: readonly AbortSignal[]): Promise<Holder | undefined> {
   if (!open.has(key)) return undefined;
   const leases = await awaitingLeases(() => [...(open.get(key)?.keys() ?? [])]);
-  const around = leases.flatMap((lease) => lease.holdIn(store) ?? []);
+  const around = leases.flatMap((lease) => lease.holdIn(storeIdentity) ?? []);
   if (around.length < shares && around.every(({ shared }) => shared)) return around[0]?.holder;
   for (const signal of signals) signal.throwIfAborted();
   throw deadlock(key, "an enclosing run holds the lock", around[0]?.holder);
