@@ -62,7 +62,7 @@ func costedInPython() []costedLibrary {
 		library("django", fencesql.PostgreSQL, 4),
 		library("session", fencesql.PostgreSQL, 4),
 		library("async_session_on_asyncpg", fencesql.PostgreSQL, 5), // SQLAlchemy prepares the fence for each token
-		library("async_session_on_psycopg", fencesql.PostgreSQL, 5), // it asks whether the commit was a rollback
+		library("async_session_on_psycopg", fencesql.PostgreSQL, 7), // a second transaction asks whether the commit was a rollback
 		library("session_on_mysql", fencesql.MySQL, 6),
 	}
 }

@@ -93,7 +93,9 @@ func TestPythonTransactionsOnTheOldestLibraries(t *testing.T) {
 func testPythonTransactions(t *testing.T, which string, databases []string) {
 	cmd := python(t, which, append([]string{"transactions.py"}, databases...)...)
 	cmd.Env = append(cmd.Env, "DJANGO_MIGRATION="+blocks(t, "guides/django.md", "python", "# shop/migrations")[0],
-		"DJANGO_VIEW="+change(t, blocks(t, "guides/django.md", "python", "# shop/views.py")[0], "from .models import Counter", "", "from .locks import locks", ""))
+		"DJANGO_VIEW="+change(t, blocks(t, "guides/django.md", "python", "# shop/views.py")[0], "from .models import Counter", "", "from .locks import locks", ""),
+		"TENANT_LISTENER="+blocks(t, "guides/fencing-sql.md", "python", "@event.listens_for")[0],
+		"ONCE_JOB="+blocks(t, "guides/fencing-sql.md", "python", "def add_interest")[0])
 	output(t, cmd)
 }
 

@@ -9,16 +9,21 @@ from typing import Any
 
 from . import cursors
 from .cursors import ON_PRIMARY
-from .fence import Statements, Steps
+from .fence import Guard, Statements, Steps
 
 SETTING = "set_config('pawl.fenced', 'on', true)"
+MAX_LATE_CHECKS = 1000
 
 
 class Canary:
     """The canary of one transaction. ended returns the error for its absence."""
 
-    def __init__(self, dialect: str, in_test: bool, ended: Callable[[], Exception]) -> None:
-        self.dialect, self.ended = dialect, ended
+    def __init__(
+        self, dialect: str, in_test: bool, tokens: dict[str, int], ended: Callable[[], Exception]
+    ) -> None:
+        self.dialect = dialect
+        self.tokens = tokens  # by key, in sorted order
+        self.ended = ended
         # In a test, nested blocks share a transaction. Each needs its own name there, because MySQL replaces
         # a savepoint that has the same name.
         self.savepoint = f"SAVEPOINT pawl_fence_{id(self)}" if in_test else "SAVEPOINT pawl_fence"
@@ -33,10 +38,9 @@ class Check(Statements):
 
     def _steps(self, cursor: Any) -> Steps[None]:
         if self._dialect == "postgres":
-            # After a failed statement, PostgreSQL rejects this one, whereas COMMIT would silently roll back.
-            if (yield f"{ON_PRIMARY} SELECT current_setting('pawl.fenced', true) AS mark") != "on":
-                raise self._canary.ended()
+            yield from _check_setting(self._canary)
             return
+
         try:
             yield f"RELEASE {self._canary.savepoint}"
         except Exception as error:
@@ -45,3 +49,45 @@ class Check(Statements):
             raise
         if self._again:
             yield self._canary.savepoint
+
+
+class LateCheck(Statements):
+    """Checks again until no statement of another task has followed the last check.
+
+    Such a statement can fail, or deadlock on MySQL. That ends the transaction, and COMMIT still succeeds.
+    count returns how many statements the tasks have started. Create the LateCheck before the first Check.
+    """
+
+    def __init__(self, canary: Canary, count: Callable[[], int]) -> None:
+        super().__init__(canary.dialect)
+        self._canary = canary
+        self._count = count
+        self._checked = count()
+
+    def _steps(self, cursor: Any) -> Steps[None]:
+        for _ in range(MAX_LATE_CHECKS):
+            if self._count() == self._checked:
+                return
+            self._checked = self._count()
+
+            if self._dialect == "postgres":
+                yield from _check_setting(self._canary)
+            else:  # The first check has released the savepoint.
+                yield from _check_row(self._canary)
+
+        raise RuntimeError(
+            f"transaction on {next(iter(self._canary.tokens))!r}: a task keeps sending statements after the "
+            "end of the block, so nothing is committed. Await every statement inside the block"
+        )
+
+
+def _check_setting(canary: Canary) -> Steps[None]:
+    # After a failed statement, PostgreSQL rejects this one, whereas COMMIT would silently roll back.
+    if (yield f"{ON_PRIMARY} SELECT current_setting('pawl.fenced', true) AS mark") != "on":
+        raise canary.ended()
+
+
+def _check_row(canary: Canary) -> Steps[None]:
+    key, token = next(iter(canary.tokens.items()))
+    if not (yield from Guard(canary.dialect, None, key, token, shared=False).is_recorded()):
+        raise canary.ended()

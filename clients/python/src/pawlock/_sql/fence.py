@@ -156,6 +156,12 @@ class Guard(Statements):
         if cursors.has_autocommitted(cursor, self._dialect):
             raise self._unguarded()
 
+    def is_recorded(self) -> Steps[bool]:
+        """Report whether the row still has this exclusive token, which a rollback removes."""
+        resource = self._text(self._resource.encode())
+        is_ours = f"resource = {resource} AND exclusive = {self._token:d}"
+        return (yield f"SELECT count(*) FROM pawl_fence WHERE {is_ours}") == "1"
+
     def batch_row(self) -> tuple[str, str, int] | None:
         """Return the resource and the lock name in hex, and the token. Return None unless they are ASCII."""
         if not (self._resource.isascii() and self._key.isascii()):

@@ -1,4 +1,4 @@
-"""What Lock.transaction needs of a library. Each module of _libraries recognizes one."""
+"""What Lock.transaction needs of a library. Each module of libraries recognizes one."""
 
 import sys
 from collections.abc import Callable
@@ -10,6 +10,11 @@ from .fence import Guard, Steps
 
 # The keys are the names that SQLAlchemy and Django use.
 DIALECTS = {"postgresql": "postgres", "mysql": "mysql", "mariadb": "mysql", "sqlite": "sqlite"}
+
+# The message for another task's statement that would miss the block's transaction.
+TOO_LATE = (
+    "the block has ended, so its connection takes no statements. Await every statement inside the block"
+)
 
 
 class Begun:
@@ -27,6 +32,10 @@ class Begun:
     def lend(self) -> AbstractContextManager[Any]:
         return nullcontext(self.target)
 
+    def driver_connection(self) -> Any:
+        """Return the DB-API connection of a synchronous block. Another thread may call this."""
+        return None
+
     def prepare_commit(self, canary: Canary) -> None:
         """Raise an error unless a commit would store the block's work."""
         Check(canary).run(self.cursor)
@@ -39,7 +48,7 @@ class Begun:
         return False
 
     async def was_aborted(self, transaction_id: int) -> bool:
-        """Report whether a commit that has succeeded was a rollback."""
+        """Report whether a commit that has succeeded was a rollback. Without an answer, it was none."""
         return False
 
 
@@ -55,6 +64,16 @@ class AsyncDatabase(NamedTuple):
 def is_a(db: Any, module: str, name: str) -> bool:
     """Like isinstance, but imports nothing."""
     return isinstance(db, getattr(sys.modules.get(module), name, ()))
+
+
+def require(library: str, owner: object, members: list[str], what: str) -> None:
+    """Raise TypeError unless owner has the members, which library does not document."""
+    for member in members:
+        if not hasattr(owner, member):
+            raise TypeError(
+                f"{what}: pawl does not know this version of {library}, which lacks {member!r}. Upgrade "
+                "pawlock, or begin your own transaction inside the lock, and call lease.fence"
+            )
 
 
 def dialect_of(name: str, what: str) -> str:

@@ -20,15 +20,16 @@ class Terms(NamedTuple):
 
 
 class Opening(Statements):
-    """Sets the limits, fences each key of tokens, which is sorted, and creates the canary."""
+    """Sets the limits, fences each key, and creates the canary."""
 
     transaction_id = 0  # PostgreSQL's
 
-    def __init__(
-        self, begun: Begun, canary: Canary, tokens: dict[str, int], terms: Terms, began: float
-    ) -> None:
+    def __init__(self, begun: Begun, canary: Canary, terms: Terms, began: float) -> None:
         super().__init__(begun.dialect)
-        self._begun, self._canary, self._tokens, self._terms = begun, canary, tokens, terms
+        self._begun = begun
+        self._canary = canary
+        self._tokens = canary.tokens
+        self._terms = terms
         self._wait_until = began + terms.wait
 
     def _steps(self, cursor: Any) -> Steps[None]:

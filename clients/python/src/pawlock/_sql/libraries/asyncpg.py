@@ -7,13 +7,14 @@ No public method ends the wait, so this module uses private ones, and only those
 """
 
 import asyncio
+import inspect
 import sys
-from collections.abc import AsyncIterator, Iterator
-from contextlib import AbstractContextManager, asynccontextmanager, closing, contextmanager, suppress
-from functools import partial
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
+from functools import cache, partial, wraps
 from typing import Any
 
-from ..library import AsyncDatabase, Begun, is_a
+from ..library import TOO_LATE, AsyncDatabase, Begun, is_a, require
 
 LAST_AFFECTED_VERSION = (0, 31)
 POLL_SECONDS = 0.5
@@ -24,19 +25,24 @@ class ClosedWhileCancellingError(ConnectionError):
     """The connection has closed before a cancelled statement got its response."""
 
 
-def recognize(db: Any, _what: str) -> AsyncDatabase | None:
-    return AsyncDatabase(partial(_begin, db)) if is_a(db, "asyncpg", "Pool") else None
+def recognize(db: Any, what: str) -> AsyncDatabase | None:
+    if not is_a(db, "asyncpg", "Pool"):
+        return None
+    require_private_members(what)
+    return AsyncDatabase(partial(_begin, db, what))
 
 
-class _Begun(Begun):
-    def lend(self) -> AbstractContextManager[Any]:
-        return _lend(self.target)
+def require_private_members(what: str) -> None:
+    if _is_affected():
+        require("asyncpg", sys.modules["asyncpg"].Connection, ["_protocol"], what)
+        protocol = getattr(sys.modules.get("asyncpg.protocol"), "Protocol", None)
+        require("asyncpg", protocol, ["_wait_for_cancellation", "query"], what)
 
 
 @asynccontextmanager
-async def _begin(pool: Any) -> AsyncIterator[Begun]:
+async def _begin(pool: Any, what: str) -> AsyncIterator[Begun]:
     async with _borrow(pool) as connection, connection.transaction():
-        yield _Begun(connection, connection, "postgres")
+        yield _Loan(connection, what)
 
 
 @asynccontextmanager
@@ -52,28 +58,72 @@ async def _borrow(pool: Any) -> AsyncIterator[Any]:
             finally:
                 # Wait for the cancellation here. The pool would wait too, but if its wait failed, it would
                 # close the next connection that uses this slot.
-                if protocol and not protocol.is_closed():
+                if protocol and not _is_closed(connection):
                     with suppress(OSError):
                         await protocol._wait_for_cancellation()
                 _free_slot_if_closed(connection)
 
 
-@contextmanager
-def _lend(connection: Any) -> Iterator[Any]:
-    """Return a twin of a pool's proxy for connection, which rejects statements after the block.
+class _Loan(Begun):
+    """Lends a connection to a block, and rejects its statements after the block.
 
     The pool disables its own proxy only after the rollback, so another task's statement could commit alone.
+    A statement that is already under way makes asyncpg reject the last check, and the commit.
     """
-    if getattr(type(connection), "__slots__", ()) != ("_con", "_holder"):
-        yield connection
-        return
 
-    twin = object.__new__(type(connection))
-    twin._con, twin._holder = connection._con, connection._holder
-    try:
-        yield twin
-    finally:
-        twin._con = None
+    def __init__(self, connection: Any, what: str) -> None:
+        super().__init__(connection, connection, "postgres")
+        self._what = what
+        self._is_over = False
+
+    @contextmanager
+    def lend(self) -> Iterator[Any]:
+        try:
+            yield self._stand_in_for(self.target)
+        finally:
+            self._is_over = True
+
+    def _stand_in_for(self, original: Any) -> Any:
+        def get(name: str) -> Any:
+            member = getattr(original, name)
+            return self._guard(member) if inspect.ismethod(member) else member
+
+        return _stand_in_class(original.__class__)(get)
+
+    def _guard(self, method: Callable[..., Any]) -> Callable[..., Any]:
+        def call(*args: Any, **kwargs: Any) -> Any:
+            if self._is_over:
+                raise sys.modules["asyncpg"].InterfaceError(f"{self._what}: {TOO_LATE}")
+            return method(*args, **kwargs)
+
+        # This checks when the coroutine starts, which can be long after the call.
+        async def call_async(*args: Any, **kwargs: Any) -> Any:
+            result = await call(*args, **kwargs)
+            is_statement = is_a(result, "asyncpg.prepared_stmt", "PreparedStatement")
+            return self._stand_in_for(result) if is_statement else result
+
+        is_async = inspect.iscoroutinefunction(inspect.unwrap(method))
+        return wraps(method)(call_async if is_async else call)
+
+
+@cache
+def _stand_in_class(base: Any) -> Any:
+    """Return a class whose objects get all attributes from a function. asyncpg's isinstance needs base."""
+
+    class StandIn(base):  # type: ignore[misc]
+        def __init__(self, get: Callable[[str], Any]) -> None:
+            self._get = get
+
+        def __getattribute__(self, name: str) -> Any:
+            return object.__getattribute__(self, "_get")(name)
+
+        def __getattr__(self, name: str) -> Any:  # That of base would look again.
+            raise AttributeError(name)
+
+        def __del__(self) -> None:  # That of base would free the original's resources.
+            pass
+
+    return StandIn
 
 
 @contextmanager
@@ -94,7 +144,9 @@ def close_if_left_open(connection: Any) -> Iterator[None]:
 @contextmanager
 def watch(connection: Any) -> Iterator[None]:
     """Within the block, a wait for a cancelled statement fails soon after the connection has closed."""
-    watcher = asyncio.create_task(_fail_wait_after_close(connection._protocol)) if _is_affected() else None
+    watcher = None
+    if _is_affected():
+        watcher = asyncio.create_task(_fail_wait_after_close(connection, connection._protocol))
     try:
         yield
     finally:
@@ -107,8 +159,15 @@ def _is_affected() -> bool:
     return (int(major), int(minor)) <= LAST_AFFECTED_VERSION
 
 
-async def _fail_wait_after_close(protocol: Any) -> None:
-    while not protocol.is_closed():
+def _is_closed(connection: Any) -> bool:
+    try:
+        return bool(connection.is_closed())
+    except sys.modules["asyncpg"].InterfaceError:  # The pool has taken back a connection that closed.
+        return True
+
+
+async def _fail_wait_after_close(connection: Any, protocol: Any) -> None:
+    while not _is_closed(connection):
         await asyncio.sleep(POLL_SECONDS)
     await asyncio.sleep(CLOSE_SECONDS)
     # Run the first step of each coroutine, to get the private future that it waits for, if any, and fail that
