@@ -13,10 +13,6 @@ STATEMENTS = {
     ),
     "mysql": (
         (
-            "CREATE TABLE IF NOT EXISTS pawl_turn (name varbinary(255) NOT NULL PRIMARY KEY, "
-            "state mediumblob NOT NULL) ENGINE=InnoDB"
-        ),
-        (
             "CREATE TABLE IF NOT EXISTS pawl_lock (name varbinary(255) NOT NULL PRIMARY KEY, "
             "version bigint NOT NULL, day integer NOT NULL, state mediumblob NOT NULL, KEY (day)) "
             "ENGINE=InnoDB"
