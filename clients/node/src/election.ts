@@ -8,10 +8,14 @@ export async function lead<T>(server: Server, lock: Lock, work: (lease: Lease) =
   for (;;) {
     let won: RenewedLease | undefined;
     try {
-      return await lock.run((lease) => work((won = lease as RenewedLease)), { signal });
+      return await lock.run((lease) => {
+        won = lease as RenewedLease;
+        return work(lease);
+      }, { signal });
     } catch (error) {
       // Retry only after a loss or an outage of the election's own lock. Rethrow errors of a lock that the work acquires.
-      if (signal?.aborted || !(won ? won.lossError() : error instanceof UnavailableError)) throw error;
+      const isOwnFailure = won ? won.lossError() !== undefined : error instanceof UnavailableError;
+      if (signal?.aborted || !isOwnFailure) throw error;
       if (server.closing) continue; // The next campaign rejects instead of retrying.
       process.emitWarning(`${(error as Error).message}. The candidate will retry`, "PawlWarning");
     }

@@ -33,7 +33,7 @@ test("a reading gives way to a more exact one, to a forced one, and to any after
 test("a check counts for a minute", (t) => {
   const [clock, server] = [virtualClock(t), new ServerState()];
   assert.ok(!server.checked);
-  server.checkedAt = 0;
+  server.notePassedCheck(0, false);
   clock.now = 59_999;
   assert.ok(server.checked);
   clock.now = 60_000;

@@ -15,7 +15,8 @@ interface HeldLock {
   holdIn(storeIdentity: unknown): { shared: boolean; holder: Holder } | undefined;
 }
 
-const open = new Map<string, Map<HeldLock, object>>(); // for each key, its leases and their wrapper functions
+/** For each key, the leases of the runs in progress, and their wrapper functions. */
+const open = new Map<string, Map<HeldLock, object>>();
 const BLOCK = "pawlockRun";
 const named = <F>(block: F, value: string): F => Object.defineProperty(block, "name", { value });
 
@@ -24,7 +25,12 @@ export async function within<T>(leases: readonly HeldLock[], work: () => T | Pro
   const block = named(async () => await work(), BLOCK);
   // A transaction's body runs inside its run, whose wrapper must count again during the commit hooks.
   const outer = leases.map((lease) => open.get(lease.key)?.get(lease));
-  for (const lease of leases) open.set(lease.key, (open.get(lease.key) ?? new Map<HeldLock, object>()).set(lease, block));
+  for (const lease of leases) {
+    const blocks = open.get(lease.key) ?? new Map<HeldLock, object>();
+    blocks.set(lease, block);
+    open.set(lease.key, blocks);
+  }
+
   try {
     return await block();
   } finally {
@@ -41,13 +47,17 @@ export async function within<T>(leases: readonly HeldLock[], work: () => T | Pro
  * Rejects with DeadlockError if the enclosing runs leave no room in a lock that admits `shares` holders. Otherwise it
  * returns the outermost one's holder, if any holds key.
  */
-export async function refuseDeadlock(storeIdentity: unknown, key: string, shares: number, signals: readonly AbortSignal[]): Promise<Holder | undefined> {
+export async function refuseDeadlock(
+  storeIdentity: unknown, key: string, shares: number, signals: readonly AbortSignal[],
+): Promise<Holder | undefined> {
   if (!open.has(key)) return undefined;
   const leases = await awaitingLeases(() => [...(open.get(key)?.keys() ?? [])]);
-  const around = leases.flatMap((lease) => lease.holdIn(storeIdentity) ?? []);
-  if (around.length < shares && around.every(({ shared }) => shared)) return around[0]?.holder;
+  const enclosing = leases.flatMap((lease) => lease.holdIn(storeIdentity) ?? []);
+  const hasRoom = enclosing.length < shares && enclosing.every(({ shared }) => shared);
+  if (hasRoom) return enclosing[0]?.holder;
+
   for (const signal of signals) signal.throwIfAborted();
-  throw deadlock(key, "an enclosing run holds the lock", around[0]?.holder);
+  throw deadlock(key, "an enclosing run holds the lock", enclosing[0]?.holder);
 }
 
 /** Returns the error of a nested read lock whose try has failed. Only a writer in the queue keeps out a reader. */

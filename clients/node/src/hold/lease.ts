@@ -9,7 +9,7 @@ import type { Remove } from "../runtime/list.js";
 import { clearTimeout, nextTurn, setTimeout, sleep } from "../runtime/timers.js";
 import { Guard } from "../sql/fence.js";
 import { GoneError, mayHaveArrived } from "../store/protocol.js";
-import type { Grant, Handle, Requests } from "../store/store.js";
+import type { Answers, Grant, Handle, Requests } from "../store/store.js";
 import type { Dialect, Holder, Lease, Notice, Transaction } from "../types.js";
 import type { ResumeLock } from "./resume-lock.js";
 
@@ -29,21 +29,22 @@ export function usable(leftMs: number): number {
   return leftMs - Math.min(leftMs / 10, 1000);
 }
 
+/** What is fixed for one lease. */
 export interface Terms {
-  maxHoldMs: number;
-  autoRenew: boolean;
-  shared: boolean;
-  label: string;
+  readonly maxHoldMs: number;
+  readonly autoRenew: boolean;
+  readonly shared: boolean;
+  readonly label: string;
   /** A resumed lease has one. */
-  resumeLock?: ResumeLock;
-  once?: boolean;
+  readonly resumeLock?: ResumeLock;
+  readonly once?: boolean;
   /** A `run` will release the lease, so closing the client must not. */
-  inRun?: boolean;
+  readonly inRun?: boolean;
   /**
    * Until countRun is called, a release leaves a once job due. A multi sets this, because it may fail, or its client may be
    * closed, before it has its other locks.
    */
-  provisional?: boolean;
+  readonly provisional?: boolean;
 }
 
 const LAZY_SIGNAL = lazySignal("signal");
@@ -57,30 +58,39 @@ export class RenewedLease implements Lease {
   notice?: Notice;
   readonly #server: Server;
   readonly #handle: Handle;
-  readonly #usableMs: number; // how long the grant was valid for, or less if the store asks for that: it sets the pace of renewals
+  /** Sets the pace of renewals: how long the grant was valid for, or less if the store asks for that. */
+  readonly #usableMs: number;
   readonly #terms: Terms;
   readonly #renewalCancellation = new Cancellation();
   readonly #registrations: Remove[];
   readonly #leaveRuns?: Remove;
-  // The next three times are readings of #now.
+
+  // The deadlines, which are readings of #now.
   readonly #now: Stopwatch;
   readonly #maxHoldEnd: number;
   #expiry: number;
   #renewalDue: number;
-  #lazyNoticeController?: AbortController;
-  #lazyLossController?: AbortController;
-  #lossListeners?: (() => void)[];
   #timer?: NodeJS.Timeout;
   #renewalFailure?: string; // the error of the last renewal, if it failed
+
+  // The loss.
   #lossError?: LockLostError;
+  #lossReason = "";
+  #lossListeners?: (() => void)[];
+
+  // The release.
   #released?: Promise<void>; // set when the release begins, or the lease is detached
   #releasedError?: LockLostError;
   #releasedByClose = false;
-  #lazyEnded?: Promise<void>;
-  #resolveEnded?: (released?: Promise<void>) => void;
   #retryAllowed = false;
   #provisional: boolean;
-  #lossReason = "";
+
+  // These are created on first use, because most leases never need them.
+  #lazyNoticeController?: AbortController;
+  #lazyLossController?: AbortController;
+  #lazyEnded?: Promise<void>;
+  #resolveEnded?: (released?: Promise<void>) => void;
+
   #reporter?: Reporter;
   #acquiredAt = 0;
 
@@ -120,7 +130,9 @@ export class RenewedLease implements Lease {
   endError(): LockLostError | undefined {
     const loss = this.lossError();
     if (loss || !this.#released) return loss;
-    return (this.#releasedError ??= withKey(new LockLostError(`lock ${JSON.stringify(this.key)} was released: acquire it again`), this.key));
+
+    this.#releasedError ??= withKey(new LockLostError(`lock ${JSON.stringify(this.key)} was released: acquire it again`), this.key);
+    return this.#releasedError;
   }
 
   /** Returns why the lock is lost, if it is. A release is no loss. */
@@ -277,7 +289,8 @@ export class RenewedLease implements Lease {
     clearTimeout(this.#timer);
     this.#renewalCancellation.abort();
 
-    const body = { handle: this.#handle, retry: this.#retryAllowed || this.#provisional, resumed: this.#terms.resumeLock !== undefined };
+    const retry = this.#retryAllowed || this.#provisional;
+    const body = { handle: this.#handle, retry, resumed: this.#terms.resumeLock !== undefined };
     // Release even a lost lease. The store may have applied a renewal whose response did not arrive in time, and would
     // then keep the key locked.
     return this.#lossError ? this.#releaseLostLease(body) : this.#releaseValidLease(body);
@@ -407,8 +420,7 @@ export class RenewedLease implements Lease {
     let failure: Error | undefined;
 
     try {
-      const [{ resumeLock }, signal] = [this.#terms, this.#renewalCancellation];
-      const answer = await (resumeLock ? resumeLock.renewBefore(body, timeout, signal) : this.#server.post("renew", this.key, body, timeout, signal));
+      const answer = await this.#sendRenewal(body, timeout);
       const usableMs = usable(answer.left_ms);
       const newExpiry = sent + usableMs; // The store may have started the TTL as soon as the request was sent.
       previousExpiry = this.#expiry; // A concurrent renewal may have extended the lease meanwhile.
@@ -438,6 +450,12 @@ export class RenewedLease implements Lease {
     this.#renewOrExpire();
     this.#reportRenewal(sent, previousExpiry, failure);
     return failure;
+  }
+
+  #sendRenewal(body: Requests["renew"], timeoutMs: number): Promise<Answers["renew"]> {
+    const { resumeLock } = this.#terms;
+    if (resumeLock) return resumeLock.renewBefore(body, timeoutMs, this.#renewalCancellation);
+    return this.#server.post("renew", this.key, body, timeoutMs, this.#renewalCancellation);
   }
 
   #throwIfLost(): void {

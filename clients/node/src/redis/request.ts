@@ -32,7 +32,8 @@ export function inTime<T>({ end, call, background }: Request, promise: Promise<T
       stop();
       reject(error);
     };
-    const stopTimeout = responseTimeout(() => fail(new Timeout("Redis did not respond in time")), Math.max(Math.ceil(end - now()), 1), { turns, ref: !background });
+    const leftMs = Math.max(Math.ceil(end - now()), 1);
+    const stopTimeout = responseTimeout(() => fail(new Timeout("Redis did not respond in time")), leftMs, { turns, ref: !background });
     const stopListening = call.signal?.onAbort(() => fail(new Error("the request was cancelled")));
     promise.then((value) => {
       stop();

@@ -5,18 +5,36 @@ export const CHECK_LIFE = 60_000; // The check is repeated, because settings cha
 
 /** What one connection knows of one server. See redis/clock.go. */
 export class ServerState {
-  /** The server's maxmemory-policy lets it evict keys. */
-  evicts = false;
-  /** When rights.lua last found that the server and the user's permissions support locks. */
-  checkedAt = -Infinity;
-  /** The call of rights.lua that is in flight. It never rejects. */
-  checking?: Promise<unknown>;
+  #evicts = false;
+  #checkedAt = -Infinity;
+  #checking?: Promise<unknown>;
   #serverTime = 0;
   #answeredAt = -Infinity;
   #roundTrip = 0;
 
+  /** The server's maxmemory-policy lets it evict keys. */
+  get evicts(): boolean {
+    return this.#evicts;
+  }
+
+  /** rights.lua has recently found that the server and the user's permissions support locks. */
   get checked(): boolean {
-    return now() - this.checkedAt < CHECK_LIFE;
+    return now() - this.#checkedAt < CHECK_LIFE;
+  }
+
+  /** The call of rights.lua that is in flight. It never rejects. */
+  get checking(): Promise<unknown> | undefined {
+    return this.#checking;
+  }
+
+  /** Lets concurrent acquires wait for check, unless they already wait for another. */
+  shareCheck(check: Promise<unknown>): void {
+    this.#checking ??= check.catch(() => undefined).finally(() => (this.#checking = undefined));
+  }
+
+  notePassedCheck(sent: number, evicts: boolean): void {
+    this.#checkedAt = sent;
+    this.#evicts = evicts;
   }
 
   /**

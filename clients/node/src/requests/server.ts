@@ -7,7 +7,7 @@ import { List } from "../runtime/list.js";
 import { nextTurn, sleep } from "../runtime/timers.js";
 import { Contact, type StoreWatch } from "../store/contact.js";
 import { GoneError, unavailable } from "../store/protocol.js";
-import type { Answers, Operations, Requests, Shown, Store, Traits } from "../store/store.js";
+import type { Answers, Operations, Requests, StoredHolder, Store, Traits } from "../store/store.js";
 import type { Queue, Queues, Turn } from "../store/turns.js";
 
 export const LOOKUP_TIMEOUT = 12_000; // The server gives its store ten seconds.
@@ -90,7 +90,7 @@ export class Server {
     for (const lease of this.leases.values()) if (keys.has(lease.key)) lease.hurry();
   }
 
-  async holders(key: string): Promise<Shown[]> {
+  async holders(key: string): Promise<StoredHolder[]> {
     return (await retry(() => this.post("lock", key, undefined, LOOKUP_TIMEOUT))).holders;
   }
 

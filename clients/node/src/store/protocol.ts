@@ -3,7 +3,7 @@ import { LockHeldError, PawlError, UnavailableError, withHolder } from "../error
 import type { Response } from "../rules/attempts.js";
 import type { Holder } from "../types.js";
 import { defaultPause, paused } from "./pause.js";
-import type { Answers, Shown } from "./store.js";
+import type { Answers, StoredHolder } from "./store.js";
 
 export interface Responses extends Omit<Answers, "force"> {
   "force-release": object;
@@ -74,7 +74,7 @@ export function responseOf(error: unknown): Response {
   return isDenial(error) ? "denied" : "refused";
 }
 
-export function firstHolder(holders?: Shown[]): Holder | undefined {
+export function firstHolder(holders?: StoredHolder[]): Holder | undefined {
   return holders?.[0]?.holder ? holderOf(holders[0]) : undefined;
 }
 
@@ -87,7 +87,7 @@ export const sharers = new WeakSet<Holder>();
 /** The name by which the store can force a holder's release. It is no property, because on Redis it is a secret. */
 export const storedName = new WeakMap<Holder, string>();
 
-export function holderOf({ holder: name, label, token, left_ms, age_ms = -1, done, shared }: Shown): Holder {
+export function holderOf({ holder: name, label, token, left_ms, age_ms = -1, done, shared }: StoredHolder): Holder {
   const holder = { label, token: token ? BigInt(token) : undefined, leftMs: left_ms >= 0 ? left_ms : undefined };
   if (token && age_ms >= 0 && !done) workingFor.set(holder, age_ms);
   storedName.set(holder, name);
@@ -133,7 +133,7 @@ function isComplete(op: keyof Responses, answer: Answer): boolean {
 /** Returns the error if the store has said that the key is held, or that the claim is gone. */
 function rejectionIn(answer: Answer, status: number, why: string): PawlError | undefined {
   if (status === 423 && answer.blocked === true) return new BlockedError(why);
-  if (status === 423) return heldError(why, answer.holders as Shown[] | undefined, answer.overrun === true);
+  if (status === 423) return heldError(why, answer.holders as StoredHolder[] | undefined, answer.overrun === true);
   if (answer.code === "holder_changed") return new GoneError(why, "expired", false);
   if (status !== 410) return undefined;
 
@@ -163,13 +163,13 @@ function failureIn(answer: Answer, status: number, message: string, isPrivate: b
   return error;
 }
 
-export function heldError(why: string, holders: Shown[] | undefined, overrun: boolean): LockHeldError {
+export function heldError(why: string, holders: StoredHolder[] | undefined, overrun: boolean): LockHeldError {
   if (overrun) return withHolder(new OverdueError(why, holders?.[0]?.age_ms ?? Infinity), firstHolder(holders));
   return withHolder(new LockHeldError(why + onceHint(holders?.[0])), firstHolder(holders));
 }
 
 /** Explains a key that stays locked for a period, which would otherwise look like a stuck lock. */
-function onceHint(holder?: Shown): string {
+function onceHint(holder?: StoredHolder): string {
   if (holder?.done) return `. The job has already run, and can run again in ${Math.ceil(holder.left_ms / 1000)} s`;
   return holder?.kind === "once" ? ". The job has already started, and may still be running" : "";
 }

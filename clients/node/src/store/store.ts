@@ -31,7 +31,7 @@ export interface Grant {
 }
 
 /** A holder as the store shows it. */
-export interface Shown {
+export interface StoredHolder {
   holder: string;
   label: string;
   token: number;
@@ -57,7 +57,7 @@ export interface Requests {
   lock: undefined;
   /** label names the sender. */
   ask: { why: string; label: string };
-  /** holder is that field of a Shown. */
+  /** holder is that field of a StoredHolder. */
   force: { holder: string; why: string; label?: string };
 }
 
@@ -66,7 +66,7 @@ export interface Answers {
   withdraw: object;
   renew: { left_ms: number; notice?: Notice | null; renew_within_ms?: number };
   release: object;
-  lock: { holders: Shown[] };
+  lock: { holders: StoredHolder[] };
   ask: object;
   /** It rejects with GoneError if the holder has changed. */
   force: object;

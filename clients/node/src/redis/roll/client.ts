@@ -53,7 +53,9 @@ export class RollClient {
    * Calls send with the tickets of the masters that may grant claim. send returns undefined for a grant, or else the claim's
    * place in the queue, or 0. It throws UnknownMaster if the master has rejected the tickets.
    */
-  async acquire<Held extends { place: number }>(request: Request, claim: RollClaim, send: (admission: Admission) => Promise<Held | undefined>): Promise<Held | undefined> {
+  async acquire<Held extends { place: number }>(
+    request: Request, claim: RollClaim, send: (admission: Admission) => Promise<Held | undefined>,
+  ): Promise<Held | undefined> {
     const sessions = this.#sessions;
     const { store, ledger } = sessions;
     const lease = this.#enter(claim, claim.storedTtl);

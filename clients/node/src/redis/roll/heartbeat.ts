@@ -80,7 +80,8 @@ export class Heartbeats {
 
     clearTimeout(session.timer);
     session.timer = undefined;
-    const hopeless = failed && !session.busy && this.#unneededFor(session) > (session.entry ? Math.max(GIVE_UP_AFTER, this.#sessions.longest) : 0);
+    const giveUpAfter = session.entry ? Math.max(GIVE_UP_AFTER, this.#sessions.longest) : 0;
+    const hopeless = failed && !session.busy && this.#unneededFor(session) > giveUpAfter;
     if (hopeless || !session.active) this.#forget(session);
     else this.#plan(session, failed && session.entry ? HEARTBEAT_RETRY : HEARTBEAT_EVERY);
   }
