@@ -15,11 +15,8 @@ class Holder:
     left: float | None
     """Seconds until its lock expires unless renewed, or None if there is no known expiry."""
 
-    # blocker_of sets these. They are no fields, so that asdict and astuple leave them out.
-    _working_for: ClassVar[float | None] = None
-    _shares: ClassVar[bool] = False
-    # read_holder sets this in the same way: the name by which the server can force its release.
-    _name: ClassVar[str | None] = None
+    # What else the server has said of it: see _entry_of. It is no field, so asdict and astuple leave it out.
+    _entry: ClassVar[dict[str, Any]] = {}
 
 
 @dataclass(frozen=True)
@@ -42,25 +39,36 @@ def holder_of(answer: dict[str, Any]) -> Holder | None:
     return None
 
 
-def blocker_of(answer: dict[str, Any]) -> Holder | None:
-    """Return the first holder in a refusal. If it has not finished, it has the seconds since its grant."""
-    holder = holder_of(answer)
-    if holder and answer["holders"][0].get("shared"):
-        object.__setattr__(holder, "_shares", True)
-    if holder and holder.token:
-        fields = answer["holders"][0]
-        if fields.get("age_ms", -1) >= 0 and not fields.get("done"):
-            object.__setattr__(holder, "_working_for", fields["age_ms"] / 1000)
-    return holder
-
-
-def read_holder(fields: dict[str, Any]) -> Holder:
+def read_holder(entry: dict[str, Any]) -> Holder:
     """Return the holder that one entry of a response's "holders" describes."""
-    left_ms = fields["left_ms"]
+    left_ms = entry["left_ms"]
     left = left_ms / 1000 if left_ms >= 0 else None
-    holder = Holder(fields["label"], fields["token"] or None, left)
-    object.__setattr__(holder, "_name", fields["holder"])
+    holder = Holder(entry["label"], entry["token"] or None, left)
+    object.__setattr__(holder, "_entry", entry)
     return holder
+
+
+def name_of(holder: Holder) -> str | None:
+    """Return the name by which the server can force holder's release, or None."""
+    return _entry_of(holder).get("holder")
+
+
+def holds_a_share(holder: Holder) -> bool:
+    return bool(_entry_of(holder).get("shared"))
+
+
+def working_for(holder: Holder) -> float | None:
+    """Return the seconds since holder's grant, or None if it has finished or they are unknown."""
+    entry = _entry_of(holder)
+    age_ms: int = entry.get("age_ms", -1)
+    if not holder.token or entry.get("done") or age_ms < 0:
+        return None
+    return age_ms / 1000
+
+
+def _entry_of(holder: Holder) -> dict[str, Any]:
+    """Return holder's entry in the server's response. It is empty for a holder in this process."""
+    return holder._entry
 
 
 def notice_of(answer: dict[str, Any]) -> Notice | None:

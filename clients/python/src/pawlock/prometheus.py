@@ -11,6 +11,7 @@ from ._errors import LockHeldError, LockLostError, PawlError
 from ._hold.lease import Lease
 from ._observe.store_metrics import StoreMetrics
 from ._observer import Observer
+from ._values import working_for
 
 __all__ = ["PrometheusObserver"]
 
@@ -100,8 +101,8 @@ class PrometheusObserver(Observer):
         series = self._class_of(key)
         _count_acquire(series, waited, result)
         blocker = error.holder if isinstance(error, LockHeldError) else None
-        if blocker and blocker._working_for is not None:
-            series.blocker_age.observe(blocker._working_for)
+        if blocker and (age := working_for(blocker)) is not None:
+            series.blocker_age.observe(age)
 
     def renewed(self, lease: Lease, took: float, left: float) -> None:
         self._renewals.labels("renewed").inc()

@@ -1,1 +1,10 @@
-"""Turns a claim or a handle into a lease."""
+"""Turns a claim or a handle into a lease.
+
+- session: what all locks of one client share
+- spec: a lock as an immutable record
+- order: one lock in one call. It detects deadlocks, and creates the claims
+- claim: sends the requests for one lock, for a thread or a task
+- rounds: how a multi waits for several keys
+- resume: takes over a detached lease
+- outage: warns a waiter whose store is down
+"""

@@ -21,9 +21,10 @@ from .._errors import (
     is_denial,
     is_pause,
 )
-from .._hold.lease import Lease
+from .._hold.lease import Lease, report_grant, turn_away
 from .._observe.events import AcquireEvents
-from .._requests.server import SINGLE_USE, BlockedError, GoneError, OverdueError
+from .._requests.responses import BlockedError, GoneError, OverdueError
+from .._requests.server import SINGLE_USE
 from .._requests.turns import Abort, KeyTurn, Turn, at_once, long_waits
 from .._rules.attempts import IMMEDIATELY, Attempts, Limits, Response, Retry
 from .._rules.term import usable
@@ -41,12 +42,13 @@ MAX_LATE_WITHDRAWALS = 1024
 class Setback(NamedTuple):
     """A request that has not brought a lease, and what follows it."""
 
-    error: Exception | None
+    error: Exception | None  # None only in SEND
     retry: Retry | None  # None if error is final
-    late_handle: str = ""  # a grant that came too late, and must be released first
+    id_is_spent: bool = False  # whether the store has granted the claim's id, but too late
+    late_handle: str = ""  # that grant, if it must still be released
 
 
-SEND = Setback(None, IMMEDIATELY)
+SEND = Setback(None, IMMEDIATELY)  # The next request is due, and nothing must be done before it.
 
 
 class Claim:
@@ -54,6 +56,9 @@ class Claim:
 
     _next says what happens next. Under asyncio, _steps advances it for as long as that needs no thread, and
     acquire then continues from there.
+
+    From the time began, it waits for the lock for `wait` seconds, and for a store that is down for
+    outage_wait. owner is the task that will hold the lease.
     """
 
     def __init__(
@@ -62,30 +67,37 @@ class Claim:
         wait: float,
         outage_wait: float,
         abort: Abort,
+        began: float,
         events: AcquireEvents | None = None,
         owner: task_leases.Owner | None = None,
         retries: bool = True,  # If it is false, the first UnavailableError is final.
     ) -> None:
-        self._shortcut = spec.session.shortcut(spec.key, wait)
+        session = spec.session
+        self._shortcut = session.shortcut(spec.key, wait)
+        self._whole_wait = wait
         self.wait = self._shortcut.wait if self._shortcut else wait
-        self.abort, self.events = abort, events
+        self.abort = abort
+        self.events = events
 
-        self._spec, self._key, self._fields = spec, spec.key, spec.fields()
-        self._server = server = spec.session.server
-        self._keeper = spec.session.keeper()
-        self._owner, self._retries, self._whole_wait = owner, retries, wait
-        self._id = os.urandom(16).hex()
-        self._attempts = Attempts(
-            Limits(
-                clock.now(),
-                self.wait,
-                outage_wait,
-                spec.ttl,
-                bool(spec.every_ms),
-                server.private,
-                server.retry,
-            )
+        self._spec = spec
+        self._key = spec.key
+        self._server = server = session.server
+        self._keeper = session.keeper()
+        self._fields = spec.fields(self._keeper.label)
+        self._owner = owner
+        self._retries = retries
+
+        limits = Limits(
+            began=began,
+            wait=self.wait,
+            outage_wait=outage_wait,
+            ttl=spec.ttl,
+            once=bool(spec.every_ms),
+            private=server.private,
+            retry=server.retry,
         )
+        self._attempts = Attempts(limits)
+        self._id = os.urandom(16).hex()
         self._next: Lease | Setback = SEND
         self._warning: OutageWarning | None = None
 
@@ -108,8 +120,8 @@ class Claim:
         start is called, from any thread, when the caller should go on to call acquire.
         """
         if self.wait:
-            self._key_turn.wake = self.abort.interrupt = start
-            self._key_turn.cancelled = cancelled
+            self._key_turn.on_admission(start, cancelled)
+            self.abort.on_set(start)
         self._keeper.waits.add(self)
 
         try:
@@ -147,37 +159,38 @@ class Claim:
 
     def _follow(self, outcome: dict[str, Any] | Exception) -> Lease | Setback:
         """Return what follows the outcome of the last request. It does not block."""
-        late_handle = ""
-        if isinstance(outcome, dict):
-            # A grant becomes a lease immediately, so that its renewals start even if acquire runs much later.
-            try:
-                if lease := self._lease_for(outcome):
-                    return lease
-            except RuntimeError as no_thread:  # for the lease's timers
-                return Setback(no_thread, None)
-            late_handle = outcome["handle"]
+        if isinstance(outcome, GoneError):  # The store has granted the claim, and it has already ended.
+            return self._after_late_grant(handle="")
+        if not isinstance(outcome, dict):
+            return self._after_error(outcome)
 
-        if isinstance(outcome, dict | GoneError):
-            # This id was granted, and its lock has ended or is being released. The next attempt needs a new
-            # id. Otherwise a release that is delayed in the network could release the next attempt's lock.
-            self._id = os.urandom(16).hex()
-            why = f"acquire {self._key!r}: the grant arrived too late. Use a longer ttl"
-            outcome = UnavailableError(why, key=self._key)
+        # A grant becomes a lease immediately, so that its renewals start even if acquire runs much later.
+        try:
+            lease = self._lease_for(outcome)
+        except RuntimeError as no_thread:  # for the lease's timers
+            return Setback(no_thread, None)
+        return lease or self._after_late_grant(outcome["handle"])
 
-        server, attempts = self._server, self._attempts
-        if isinstance(outcome, UnavailableError):
+    def _after_late_grant(self, handle: str) -> Setback:
+        why = f"acquire {self._key!r}: the grant arrived too late. Use a longer ttl"
+        setback = self._after_error(UnavailableError(why, key=self._key))
+        return setback._replace(id_is_spent=True, late_handle=handle)
+
+    def _after_error(self, error: Exception) -> Setback:
+        server = self._server
+        if isinstance(error, UnavailableError):
             if self.abort.is_set():  # The abort has interrupted the request, which is no outage.
-                return Setback(AbortedError(), None, late_handle)
+                return Setback(AbortedError(), None)
             if not self._retries:
-                return Setback(outcome, None, late_handle)
-            server.failing_since = min(server.failing_since, attempts.sent_at)
-        elif isinstance(outcome, LockHeldError):
+                return Setback(error, None)
+            server.note_failed_acquire(self._attempts.sent_at)
+        elif isinstance(error, LockHeldError):
             self._warning = None  # The store has responded, so any outage is over.
             if self._shortcut and self._shortcut.unless():
-                attempts.prolong(self._whole_wait)
+                self._attempts.prolong(self._whole_wait)
 
-        retry = attempts.after(_response_of(outcome), clock.now(), server.reached, server.failing_since)
-        return SEND if retry is IMMEDIATELY else Setback(outcome, retry, late_handle)
+        retry = self._attempts.after(_response_of(error), clock.now(), server.reached, server.failing_since)
+        return SEND if retry is IMMEDIATELY else Setback(error, retry)
 
     def _lease_for(self, grant: dict[str, Any]) -> Lease | None:
         """Return the lease for grant, or None if the grant arrived too late to be renewed safely."""
@@ -188,7 +201,7 @@ class Claim:
             return None
 
         spec = self._spec
-        lease = Lease(
+        return Lease(
             self._server,
             self._keeper,
             self._key,
@@ -200,10 +213,9 @@ class Claim:
             label=str(self._fields["label"]),
             once=bool(spec.every_ms),
             guards_rows=spec.guards_rows,
+            owner=self._owner,
+            is_rival=spec.is_rival,
         )
-        if self._owner:
-            lease._set_owner(self._owner)
-        return lease
 
     # Acquiring without a thread
 
@@ -212,19 +224,21 @@ class Claim:
         return Operation(self._server, self._steps())
 
     def _steps(self) -> Steps[Lease]:
+        """Yield requests while the lock is held by others. Then let acquire continue from _next."""
         while self._next is SEND and self._may_send_now():
-            wait = self._poll()
+            wait = self._next_wait()
             turn = self._long_wait_turn() if wait else self._try_turn(urgent=False)
             timeout = wait + self._timeout()
             body = self._acquire_body(wait)
             outcome = yield Request("acquire", self._key, body, timeout, SINGLE_USE, turn, self.abort)
+
             if outcome is None:
                 self._attempts.not_sent()
                 break
             self._next = self._follow(outcome)
 
-        is_timeout = isinstance(self._next, Setback) and isinstance(self._next.error, LockHeldError)
-        if isinstance(self._next, Lease) or is_timeout:
+        # After a grant, or a rejection that ends the wait, acquire has nothing more to send.
+        if not isinstance(self._next, Setback) or isinstance(self._next.error, LockHeldError):
             # If the client is closed, acquire sends a release, which blocks.
             return Finish(self.acquire, may_block=self._observer_may_block() or self._keeper.closed)
         return Finish(self.acquire, may_block=True, give_up=self._fail_without_thread)
@@ -240,7 +254,7 @@ class Claim:
         if self._keeper.closed:  # close withdraws the claim.
             raise self._closed_error()
 
-        self._withdraw()
+        self.withdraw()
         raise AbortedError if self.abort.is_set() else no_thread
 
     def _observer_may_block(self) -> bool:
@@ -260,14 +274,14 @@ class Claim:
 
         with self.events:
             lease = self._acquire_unless_closed(urgent)
-            lease._observe(self.events, undo=lease.release)
+            report_grant(lease, self.events)
             return lease
 
     def _acquire_unless_closed(self, urgent: bool) -> Lease:
         self._keeper.waits.add(self)
         try:
             self._keeper.warnings.expect()
-            lease = self._next if isinstance(self._next, Lease) else None
+            lease = None if isinstance(self._next, Setback) else self._next
             may_be_stored = self._attempts.last_wait is not None
             if lease is None:
                 # Call _acquire for a stored claim even after a close, because it withdraws the claim.
@@ -293,8 +307,7 @@ class Claim:
             return lease
 
         if lease:  # The client was closed during the grant, and may have missed this lease.
-            lease.allow_retry()
-            lease._close()
+            turn_away(lease)
         raise self._closed_error()
 
     def _acquire_unless_deadlocked(self, urgent: bool) -> Lease:
@@ -302,10 +315,9 @@ class Claim:
         if not can_deadlock:
             return self._acquire(urgent)
 
+        name = self._server.store, self._key
         try:
-            with task_leases.abort_on_deadlock(
-                (self._server.store, self._key), self._spec.shares, self.abort
-            ):
+            with task_leases.abort_on_deadlock(name, self._spec.shares, self.abort):
                 return self._acquire(urgent)
         except AbortedError as aborted:
             raise self.abort.error or aborted from None
@@ -320,7 +332,7 @@ class Claim:
             raise UnavailableError(failure, key=self._key)
 
         try:
-            return self._run(urgent)
+            return self._send_until_granted(urgent)
         except BlockedError as error:
             # Don't raise a LockHeldError, which the caller would take as proof that the job has run.
             raise UnavailableError(str(error), key=self._key) from None
@@ -333,31 +345,41 @@ class Claim:
             raise
         except BaseException:  # includes KeyboardInterrupt, and a task queue's time limit exception
             self._withdraw_later()
-            self._withdraw()
+            self.withdraw()
             raise
 
-    def _run(self, urgent: bool) -> Lease:
-        step, self._next = self._next, SEND  # The claim must not keep an error, whose traceback refers to it.
-        while not isinstance(step, Lease):
-            if step is not SEND:
-                self._endure(step)
+    def _send_until_granted(self, urgent: bool) -> Lease:
+        while isinstance(self._next, Setback):
+            if self._next is not SEND:
+                self._pause_or_raise()
             if self.abort.is_set() or self._keeper.closed:
                 raise AbortedError
 
             try:
-                step = self._follow(self._attempt_in_turn(urgent))
+                self._next = self._follow(self._attempt_in_turn(urgent))
             except PawlError as error:
-                step = self._follow(error)
-        return step
+                self._next = self._follow(error)
+        return self._next
 
-    def _endure(self, setback: Setback) -> None:
-        """Raise the error of setback, or pause before the next request."""
-        error, retry, late_handle = setback
+    def _pause_or_raise(self) -> None:
+        """Raise the error in _next if it is final. Otherwise pause before the next request."""
+        assert isinstance(self._next, Setback)
+        error, retry, id_is_spent, late_handle = self._next
+        self._next = SEND
         assert error
+
         if late_handle:
             self._release_late_grant(late_handle)
-        if not retry:
-            raise error
+        if id_is_spent:
+            # A release that is delayed in the network must not release the next attempt's lock. The id
+            # changes only now, so that a withdrawal before this point ends the late grant.
+            self._id = os.urandom(16).hex()
+
+        if retry is None:
+            try:
+                raise error
+            finally:
+                del error  # Its traceback has this frame. The cycle would keep the caller's variables alive.
 
         if retry.is_outage:
             self._warning = self._warning or OutageWarning(self._server)
@@ -373,7 +395,7 @@ class Claim:
         server_was_reached = self._server.reached
         timeout = self._timeout()
 
-        if wait := self._poll():
+        if wait := self._next_wait():
             with self._long_wait_turn() as turn:
                 if turn.wait(0):
                     return self._attempt(min(wait, ctrl_c.longest_wait()), timeout)
@@ -396,7 +418,8 @@ class Claim:
 
     # Requests
 
-    def _poll(self) -> float:
+    def _next_wait(self) -> float:
+        """Return for how long the next request may wait for the lock in the server."""
         return min(self._attempts.may_wait(clock.now(), self._server.reached), self._longest_poll)
 
     def _timeout(self) -> float:
@@ -425,9 +448,6 @@ class Claim:
 
     # Giving up
 
-    def _close(self) -> None:
-        self._withdraw()
-
     def _closed_error(self) -> PawlError:
         return PawlError(f"acquire {self._key!r}: the client is closed", key=self._key)
 
@@ -435,7 +455,8 @@ class Claim:
         """Report whether this is a forked child's copy of the claim."""
         return os.getpid() != self._keeper.pid
 
-    def _withdraw(self) -> None:
+    def withdraw(self) -> None:
+        """Remove the claim from the store's queue, and release its lock if it was granted."""
         if self._attempts.last_wait is None:  # Nothing was sent.
             return
         if self._is_inherited():  # The claim, and any lock that it gets, belongs to the parent.

@@ -2,6 +2,7 @@
 
 import math
 from contextlib import AbstractContextManager, nullcontext
+from types import FrameType
 
 from .._callers import nesting, task_leases
 from .._observe.events import AcquireEvents
@@ -15,8 +16,20 @@ _NOT_NESTED = nullcontext()
 
 
 def refuse_open_transaction(spec: Spec) -> None:
+    """Raise RuntimeError if a Django transaction is open, and would commit after the lock's release."""
     if spec.guards_rows:
         hosts.refuse_open_transaction(spec.key)
+
+
+def refuse_coroutine(specs: list[Spec], caller: FrameType, advice: str) -> None:
+    """Raise RuntimeError if a blocking acquire could freeze the event loop of the coroutine in caller."""
+    if not task_leases.is_asyncio_coroutine(caller):
+        return
+    for spec in specs:
+        if spec.wait:
+            raise RuntimeError(
+                f"acquire {spec.key!r}: waiting in a coroutine would block its event loop. {advice}"
+            )
 
 
 class Order:
@@ -25,12 +38,22 @@ class Order:
     A nested read lock only tries, but outlasts an outage like a waiter.
     """
 
-    __slots__ = ("_enclosing", "_ends_at", "abort", "spec")
+    __slots__ = ("_began", "_enclosing", "_wait", "abort", "spec")
 
-    def __init__(self, spec: Spec, wait: float, abort: Abort, blocking: bool) -> None:
-        self.spec, self.abort = spec, abort
+    def __init__(self, spec: Spec, wait: float, began: float, abort: Abort, blocking: bool) -> None:
+        """blocking says whether the caller is a thread, whose wait would block its event loop."""
+        self.spec = spec
+        self.abort = abort
+        self._wait = wait
+        self._began = began
         self._enclosing = _check_nesting(spec, blocking) if wait else None
-        self._ends_at = clock.now() + wait
+
+    def only_claim(self) -> Claim:
+        """Create the claim of a single lock, which has the whole wait and belongs to the calling task."""
+        wait = 0 if self._enclosing else self._wait
+        events = self.spec.session.events(self.spec.key, wait)
+        owner = task_leases.current_owner(self.abort)
+        return Claim(self.spec, wait, self._wait, self.abort, self._began, events, owner)
 
     def events(self) -> AcquireEvents | None:
         """Return what reports a wait that begins now."""
@@ -40,23 +63,22 @@ class Order:
         self,
         events: AcquireEvents | None,
         *,
-        owner: task_leases.Owner | None = None,
         limit: float = math.inf,
         outage_wait: float = 0,
         retries: bool = True,
     ) -> Claim:
-        """Create a claim that waits for the rest of the wait, but at most for limit."""
+        """Create a claim for a multi. It waits for the rest of the wait, but at most for limit."""
         wait = min(self._left(), limit)
         outage_wait = max(wait, outage_wait)
         wait = 0 if self._enclosing else wait
-        return Claim(self.spec, wait, outage_wait, self.abort, events, owner, retries)
+        return Claim(self.spec, wait, outage_wait, self.abort, clock.now(), events, None, retries)
 
     def explaining(self) -> AbstractContextManager[None]:
         """Turn the failed try of a nested read lock into DeadlockError."""
         return nesting.refusing_to_wait(self.spec.key, self._enclosing) if self._enclosing else _NOT_NESTED
 
     def _left(self) -> float:
-        return max(self._ends_at - clock.now(), 0)
+        return max(self._began + self._wait - clock.now(), 0)
 
 
 def _check_nesting(spec: Spec, blocking: bool) -> Holder | None:
@@ -64,7 +86,8 @@ def _check_nesting(spec: Spec, blocking: bool) -> Holder | None:
 
     For a nested read lock, which only might, return the enclosing holder.
     """
-    store, shares = spec.session.server.store, spec.shares
+    store = spec.session.server.store
+    shares = spec.shares
     enclosing = nesting.refuse_deadlock(store, spec.key, shares)
     if blocking:
         task_leases.refuse_deadlock((store, spec.key), shares)

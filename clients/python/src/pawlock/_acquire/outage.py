@@ -1,6 +1,5 @@
 """Logs a warning when a waiter keeps waiting because its store is down."""
 
-import logging
 import math
 
 from .._requests.server import Server
@@ -27,9 +26,8 @@ class OutageWarning:
         # as the request. If a request fails earlier, as in a restart of the server, the outage begins now.
         began = sent if now >= sent + wait else now
         self._due = min(self._due, began + WARN_AFTER)
+
         if self._done or now < self._due:
             return
         self._done = True
-        if not self._server.warned_of_outage:
-            self._server.warned_of_outage = True
-            logging.getLogger("pawlock").warning("still waiting for %s: %s", self._server.store_name, error)
+        self._server.warn_of_outage(error)

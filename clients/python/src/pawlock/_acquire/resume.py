@@ -7,16 +7,17 @@ from typing import Any
 
 from .._aio import tasks
 from .._errors import LockLostError, PawlError, UnavailableError, is_pause
-from .._hold.keeper import Keeper
-from .._hold.lease import Lease
+from .._hold.lease import Lease, report_grant, turn_away
 from .._hold.resume_lock import ResumeLock
 from .._observe.events import AcquireEvents
-from .._requests.server import LOOK_TIMEOUT, GoneError, Server, with_retries
+from .._requests.responses import GoneError
+from .._requests.server import LOOK_TIMEOUT, with_retries
 from .._rules import handle
 from .._rules.attempts import LONGEST_PAUSE
 from .._rules.term import usable
 from .._runtime import clock, hosts
 from .outage import OutageWarning
+from .session import Session
 
 PAUSE_POLL = 0.5
 PAUSED_TIMEOUT = 5.0
@@ -32,22 +33,15 @@ class Resumption:
     """
 
     def __init__(
-        self,
-        server: Server,
-        keeper: Keeper,
-        text: str,
-        label: str,
-        max_hold: float,
-        auto_renew: bool,
-        guards_rows: bool,
+        self, session: Session, text: str, max_hold: float, auto_renew: bool, guards_rows: bool
     ) -> None:
-        self._server = server
-        self._keeper = keeper
+        self._server = server = session.server
+        self._keeper = session.keeper()
         self._text = text.strip()
         self._handle = handle.parse(text)
         self._max_hold = max_hold
         self._auto_renew = auto_renew
-        self._resume_lock = ResumeLock(server, self._handle, label)
+        self._resume_lock = ResumeLock(server, self._handle, session.label())
         self._renew_lock = partial(server.send, "renew", self._handle.key, {"handle": self._text})
 
         self._give_up = clock.now() + LONGEST_PAUSE
@@ -98,13 +92,13 @@ class Resumption:
             resume_lock=self._resume_lock if self._resume_lock.is_held() else None,
         )
         if self._keeper.closed:
-            lease._stop()
+            turn_away(lease)
             self._abandon()
             raise self._closed_error()
 
         self._keeper.warnings.expect()
         if events:
-            lease._observe(events, undo=partial(lease._hand_over, None))
+            report_grant(lease, events)
         return lease
 
     def _renew_unless_paused(self) -> Renewal | None:

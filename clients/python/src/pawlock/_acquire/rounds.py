@@ -1,4 +1,4 @@
-"""A multi that waits with empty hands. It does what _multi_wait decides."""
+"""A multi that gives its other keys back while one is busy. It does what _rules/multi_wait.py decides."""
 
 import math
 import random
@@ -7,23 +7,29 @@ from contextlib import contextmanager, suppress
 from functools import partial
 
 from .._errors import AbortedError, LockHeldError, LockLostError, PawlError
-from .._hold.lease import Lease
+from .._hold.lease import Lease, report_grant
 from .._observe.events import AcquireEvents
 from .._requests.turns import Turn, at_once
 from .._rules.multi_wait import BRIEF, Round, Visit, next_step, patience
 from .._runtime import clock, ctrl_c, fanout, native
-from .._values import Holder
+from .._values import Holder, holds_a_share
 from .order import Order
 
 
 class Rounds:
-    """One call of a waiting multi with several keys. wait is the shortest wait limit of any lock."""
+    """One call of a waiting multi with several keys. wait is the shortest wait limit of any lock.
+
+    A round tries all keys at once. If one is busy, the multi gives the others back, and pauses or queues for
+    that key. A lease is hidden from the observer until take returns it, because it may be given back.
+    """
 
     events: AcquireEvents | None = None  # It reports its waits itself.
 
     def __init__(self, orders: list[Order], wait: float) -> None:
-        self.wait, self.abort = wait, orders[0].abort
-        self._orders, self._keys = orders, [order.spec.key for order in orders]
+        self.wait = wait
+        self.abort = orders[0].abort
+        self._orders = orders
+        self._keys = [order.spec.key for order in orders]
         self._session = orders[0].spec.session
         self._keeper = self._session.keeper()
         self._patient_until = clock.now() + patience(wait)
@@ -39,8 +45,8 @@ class Rounds:
     def queued(self, start: Callable[[], None], cancelled: Callable[[], bool]) -> Iterator[None]:
         """Call start when a task may use a thread. Only a limited number with the same first key may."""
         turn = Turn((self._session.server.store, "multi", self._keys[0]), at_once())
-        turn.wake = self.abort.interrupt = start
-        turn.cancelled = cancelled
+        turn.on_admission(start, cancelled)
+        self.abort.on_set(start)
         self._keeper.waits.add(self)
         try:
             if turn.wait(0) or self._keeper.closed:
@@ -54,7 +60,7 @@ class Rounds:
     def leave_if_closed(self) -> PawlError | None:
         return self._closed_error() if self._keeper.closed else None
 
-    def _close(self) -> None:
+    def withdraw(self) -> None:
         """Do nothing, because Client.close finds the claims and the leases itself."""
 
     @contextmanager
@@ -76,7 +82,8 @@ class Rounds:
             self._keeper.waits.discard(self)
 
     def _await_admission(self) -> None:
-        visit, lobby = self._visit, self._keeper.lobby
+        visit = self._visit
+        lobby = self._keeper.lobby
         with self._keeper.lobby_mutex:
             lobby.enter(visit)
             if self._must_queue:
@@ -86,14 +93,15 @@ class Rounds:
             return
 
         self._report_wait(self._keys.index(blocker))
-        woken, home = native.callers_event(), native.thread_of_greenlets()
+        woken = native.callers_event()
+        home = native.thread_of_greenlets()
 
         def wake() -> None:
             if native.thread_of_greenlets() == home:  # Another thread can't wake a greenlet.
                 woken.set()
 
         visit.wake = wake
-        self.abort.interrupt = woken.set
+        self.abort.on_set(woken.set)
         while not visit.admitted:
             self._raise_if_stopped()
             ctrl_c.wait(woken.wait, max(min(BRIEF, self._patient_until - clock.now()), 0))
@@ -115,7 +123,7 @@ class Rounds:
 
         if events := self._reported_waits.pop(i, self._unreported[i]):
             with events:
-                self._held[i]._observe(events, undo=self._held[i].release)
+                report_grant(self._held[i], events)
         return self._held.pop(i)
 
     def _run_rounds(self) -> None:
@@ -163,7 +171,7 @@ class Rounds:
         fanout.for_each(probe, (i for i in range(last.keys) if i not in self._held))
         last.number += 1
         last.busy = len(blockers)
-        last.shared = any(holder and holder._shares for holder in blockers)
+        last.shared = any(holder and holds_a_share(holder) for holder in blockers)
         last.took = clock.now() - began
         last.patience_left = self._patient_until - clock.now()
 

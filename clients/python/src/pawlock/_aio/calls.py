@@ -8,7 +8,6 @@ import threading
 import weakref
 from collections import deque
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Generic, TypeVar
 
 from .._runtime import workers
@@ -27,10 +26,14 @@ class Call(Generic[T]):
         loop = asyncio.get_running_loop()
         self.future: asyncio.Future[T] = loop.create_future()
         self._mailbox = _mailboxes.get(id(loop)) or _mailboxes.setdefault(id(loop), _Mailbox(loop))
-        self.function = function
+        self._function = function
         self._outcome: T | Exception
         self._unfinished = threading.Lock()
         self._unfinished.acquire()
+
+    def replace(self, function: Callable[[], T]) -> None:
+        """Make start and run call another function."""
+        self._function = function
 
     def start(self) -> "asyncio.Future[T]":
         """Run the function in another thread, or raise RuntimeError. It does not need the event loop."""
@@ -40,7 +43,7 @@ class Call(Generic[T]):
     def run(self) -> None:
         """Run the function in this thread."""
         try:
-            value = self.function()
+            value = self._function()
         except Exception as error:  # noqa: BLE001 - the future raises it
             self.finish(error)
         else:
@@ -80,10 +83,14 @@ class _Mailbox:
 
     def post(self, callback: Callable[[], None]) -> None:
         self._callbacks.append(callback)
-        if not self._scheduled:
-            self._scheduled = True
-            with suppress(RuntimeError):  # the loop is closed
-                self._loop.call_soon_threadsafe(self._drain)
+        if self._scheduled:
+            return
+
+        self._scheduled = True
+        try:
+            self._loop.call_soon_threadsafe(self._drain)
+        except RuntimeError:  # The loop is closed.
+            return
 
     def _drain(self) -> None:
         # post appends before it reads the flag, and this clears the flag before it reads the queue.

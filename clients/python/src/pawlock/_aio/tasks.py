@@ -15,7 +15,7 @@ import weakref
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext, suppress
 from types import AsyncGeneratorType, FrameType
-from typing import Any, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 from .._callers import generators
 from .._errors import AbortedError, LockLostError, PawlError, StaleTokenError
@@ -27,6 +27,15 @@ from .calls import Call
 from .threadless import Operation
 
 
+class ReleasePlan(NamedTuple):
+    """How a task releases a lease."""
+
+    # A close() in the event loop's thread can't wait for the task, and the process may exit at the task's
+    # next await, as uvicorn does after its lifespan. The release then blocks the loop, as close would have.
+    blocks_loop: bool
+    operation: Operation[None] | None  # the form of release that needs no worker thread, if there is one
+
+
 class Holding(Protocol):
     """One lease or several."""
 
@@ -35,9 +44,7 @@ class Holding(Protocol):
     def check(self) -> None: ...
     def allow_retry(self) -> None: ...
     def release(self) -> None: ...
-    def _is_overtaken_by_close(self) -> bool: ...
-    def _release_operation(self) -> Operation[None] | None: ...
-    def _set_owner(self, owner: None) -> None: ...
+    def _plan_release(self) -> ReleasePlan: ...
     def _refuse_false_success(self, error: BaseException | None) -> None: ...
     def _watch(self, on_loss: Callable[[], None]) -> None: ...
 
@@ -68,12 +75,17 @@ class Block:
         task = asyncio.current_task()
         if task is None:
             raise RuntimeError("async with works only inside an asyncio task")
-        self._task, self._loop = task, task.get_loop()
-        self._earlier = task.cancelling() if sys.version_info >= (3, 11) else 0
+
+        self._task = task
+        self._loop = task.get_loop()
+        self._earlier_cancellations = task.cancelling() if sys.version_info >= (3, 11) else 0
+
+        # If the block is in an async generator, these are its frame and a weak reference to it.
         self._frame = generators.frame_around(caller)
         self._generator: Callable[[], AsyncGeneratorType[Any, Any] | None] = lambda: None
+
         self._inside = False
-        self._cancelled: asyncio.Task[Any] | None = None
+        self._cancelled: asyncio.Task[Any] | None = None  # the task that a loss has cancelled
 
     async def enter(self, lease: Holding, unused: bool) -> None:
         """Take over lease, and release it if entering fails. unused means that no work was done under it."""
@@ -88,14 +100,19 @@ class Block:
                 lease.allow_retry()
             await self.leave(error)
             raise
+
         self._inside = True
         lease._watch(self._on_loss)
 
     async def leave(self, error: BaseException | None) -> None:
+        """Release the lease, and raise LockLostError if a loss has ended the block or went unnoticed."""
         self._inside = False
+
+        # An interrupt, such as SystemExit or a cancellation from outside, takes precedence over a loss.
         interrupt = None if isinstance(error, Exception) else error
         if self._take_back_cancellation() and isinstance(interrupt, asyncio.CancelledError):
             interrupt = None
+
         await release(self._lease, hurry=isinstance(interrupt, asyncio.CancelledError))
         if self._is_committing():
             return
@@ -120,6 +137,7 @@ class Block:
     def _cancel(self, lost_at: float) -> None:
         if not self._inside or self._is_committing() or self._cancelled:  # Several leases may each be lost.
             return
+
         task: asyncio.Task[Any] | None = self._task
         if self._frame:
             if (generator := self._generator()) is None:
@@ -142,7 +160,8 @@ class Block:
         if self._cancelled is None:
             return False
         if sys.version_info >= (3, 11):
-            return self._cancelled.uncancel() <= (self._earlier if self._cancelled is self._task else 0)
+            earlier = self._earlier_cancellations if self._cancelled is self._task else 0
+            return self._cancelled.uncancel() <= earlier
         return True
 
 
@@ -198,18 +217,17 @@ async def acquire(
 
 
 async def release(lease: Holding, hurry: bool) -> None:
+    """Release for a task, without raising LockLostError. See clean_up for hurry."""
+
     def call() -> None:
         with suppress(LockLostError):
             lease.release()
 
-    lease._set_owner(None)  # From here on, the release does not need the event loop.
-
-    # A close() in the event loop's thread can't wait for this task, and the process may exit at the task's
-    # next await, as uvicorn does after its lifespan. Block the loop instead, as that close would have.
-    if lease._is_overtaken_by_close():
+    plan = lease._plan_release()
+    if plan.blocks_loop:
         call()
     else:
-        await clean_up(call, hurry, lease._release_operation())
+        await clean_up(call, hurry, plan.operation)
 
 
 async def clean_up(call: Callable[[], None], hurry: bool, operation: Operation[None] | None = None) -> None:
@@ -224,6 +242,7 @@ async def clean_up(call: Callable[[], None], hurry: bool, operation: Operation[N
 
 
 async def ask(call: Callable[[], T]) -> T:
+    """Run call in a worker thread, and return its result."""
     return await Call(call).start()
 
 

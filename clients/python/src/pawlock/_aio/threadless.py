@@ -88,7 +88,10 @@ class _Runner(Generic[T]):
     __slots__ = ("_call", "_link", "_request", "_sent", "_server", "_steps")
 
     def __init__(self, operation: Operation[T], link: Link, call: Call[T]) -> None:
-        self._server, self._steps, self._link, self._call = operation.server, operation.steps, link, call
+        self._server = operation.server
+        self._steps = operation.steps
+        self._link = link
+        self._call = call
 
     def advance(self, outcome: Outcome) -> None:
         try:
@@ -103,10 +106,11 @@ class _Runner(Generic[T]):
         self._finish(finish)
 
     def _send(self, request: Request, exchange: Exchange) -> None:
-        link, abort = self._link, request.abort
+        link = self._link
+        abort = request.abort
         self._sent = clock.now()
         if abort:
-            abort.interrupt = lambda: link.cancel(exchange)
+            abort.on_set(partial(link.cancel, exchange))
         try:
             if (abort and abort.is_set()) or not request.turn.wait(0):
                 return self._on_response(None)
@@ -119,9 +123,11 @@ class _Runner(Generic[T]):
             link.cancel(exchange)
 
     def _on_response(self, response: Response) -> None:
-        request, outcome = self._request, None
+        request = self._request
         if request.abort:
-            request.abort.interrupt = None
+            request.abort.on_set(None)
+
+        outcome = None
         if response is not None:
             outcome = self._server.outcome_of(request.op, request.key, self._sent, response)
         request.turn.leave(outcome if isinstance(outcome, UnavailableError) else None)
@@ -129,12 +135,12 @@ class _Runner(Generic[T]):
 
     def _finish(self, finish: Finish[T]) -> None:
         call = self._call
-        call.function = finish.function
+        call.replace(finish.function)
         if not finish.may_block:
             return call.run()
         try:
             call.start()
         except RuntimeError as error:  # No thread could be started.
             if finish.give_up:
-                call.function = partial(finish.give_up, error)
+                call.replace(partial(finish.give_up, error))
             call.run()

@@ -43,9 +43,8 @@ class _OwnExit:
         if manager is None:
             return self._method
 
-        own = partial(
-            self._method, manager
-        )  # A partial has no frame, through which a traceback would keep it.
+        # A partial has no frame, through which a traceback would keep it.
+        own = partial(self._method, manager)
         _last_lookup.exit = id(manager), id(nesting.caller()), weakref.ref(own)
         return own
 

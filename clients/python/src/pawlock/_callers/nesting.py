@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from types import FrameType
 
 from .._errors import DeadlockError, LockHeldError
+from .._runtime.loops import running_loop
 from .._values import Holder
 
 ENTERS = ("__enter__", "__aenter__", "enter_context", "enter_async_context")
@@ -37,7 +38,7 @@ _open: dict[tuple[object, str, object], list[_Block]] = {}  # by store, key and 
 
 def owner() -> object:
     """Return the current task, or else the thread."""
-    loop = asyncio._get_running_loop()
+    loop = running_loop()
     return (asyncio.current_task(loop) if loop else None) or threading.get_ident()
 
 
@@ -62,6 +63,7 @@ def note(
         frame = frame.f_back  # A context manager enters the block for its own caller.
     if not _begins_a_block(frame):
         return lambda: None
+
     name = (store, key, owner())
     block = _Block(id(frame), None if frame.f_code.co_flags & GENERATOR else frame, shared, holder)
     blocks = _open.setdefault(name, [])
@@ -78,18 +80,19 @@ def note(
 
 def _begins_a_block(frame: FrameType) -> bool:
     code = frame.f_code
-    if (
-        code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR)
-        or "enter_context" in code.co_names
-    ):
+    if code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR):
+        return True
+    if "enter_context" in code.co_names:  # It uses an ExitStack.
         return True
     return is_at_with_statement(frame)
 
 
 def is_at_with_statement(frame: FrameType) -> bool:
     """Report whether a with statement in frame is calling __enter__."""
-    before, now = (dis.opname[frame.f_code.co_code[frame.f_lasti - back]] for back in (2, 0))
-    return now in ("SETUP_WITH", "BEFORE_WITH") or before == "LOAD_SPECIAL"  # Python 3.10, 3.11, 3.14
+    code = frame.f_code.co_code
+    if dis.opname[code[frame.f_lasti]] in ("SETUP_WITH", "BEFORE_WITH"):  # Python 3.10 to 3.13
+        return True
+    return dis.opname[code[frame.f_lasti - 2]] == "LOAD_SPECIAL"  # Python 3.14
 
 
 def refuse_deadlock(store: object, key: str, shares: float) -> Holder | None:
@@ -97,31 +100,47 @@ def refuse_deadlock(store: object, key: str, shares: float) -> Holder | None:
 
     If enclosing blocks hold key but leave room, return the outermost block's holder.
     """
-    us, thread = owner(), threading.get_ident()
+    around = _enclosing_blocks(store, key)
+    if not around:
+        return None
+
+    holder = around[0].holder()
+    has_room = len(around) < shares and all(block.shared for block in around)
+    if has_room:
+        return holder
+
+    who = f" as {holder.label}" if holder and holder.label else ""
+    error = DeadlockError(
+        f"acquire {key!r}: an enclosing block holds the lock{who}, so this call would wait for itself. "
+        f"{ADVICE}",
+        key=key,
+    )
+    error.holder = holder
+    raise error
+
+
+def _enclosing_blocks(store: object, key: str) -> list[_Block]:
+    """Return the blocks on the caller's stack that hold key, outermost first."""
+    if not _open:
+        return []
+
+    us = owner()
+    thread = threading.get_ident()
     blocks = _open.get((store, key, us), []).copy()
     outside_the_loop = [] if us == thread else _open.get((store, key, thread), []).copy()
     if not blocks and not outside_the_loop:
-        return None
+        return []
+
     callers = set()
-    frame: FrameType | None = sys._getframe()
+    frame = inspect.currentframe()
     while frame:
         callers.add(id(frame))
         # A block around asyncio.run waits for the main task. Any other task may outlast the block.
         if frame.f_code.co_name == "run_until_complete" and frame.f_locals.get("future") is us:
-            blocks, outside_the_loop = outside_the_loop + blocks, []
+            blocks = outside_the_loop + blocks
+            outside_the_loop = []
         frame = frame.f_back
-    around = [block for block in blocks if block.frame_id in callers and block.holder()]
-    if len(around) >= shares or not all(block.shared for block in around):
-        holder = around[0].holder()
-        who = f" as {holder.label}" if holder and holder.label else ""
-        error = DeadlockError(
-            f"acquire {key!r}: an enclosing block holds the lock{who}, so this call would wait for itself. "
-            f"{ADVICE}",
-            key=key,
-        )
-        error.holder = holder
-        raise error
-    return around[0].holder() if around else None
+    return [block for block in blocks if block.frame_id in callers and block.holder()]
 
 
 @contextmanager

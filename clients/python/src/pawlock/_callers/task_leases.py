@@ -8,23 +8,18 @@ a task checks the blocked callers again.
 import asyncio
 import inspect
 import weakref
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple
 
 from .._errors import DeadlockError
 from .._requests.turns import Abort
 from .._runtime import native
+from .._runtime.loops import running_loop
 from .._values import Holder
 
 Name = tuple[object, str]  # a store and a key
-
-
-class TaskLease(Protocol):
-    _shared: bool
-
-    def _holder(self) -> Holder | None: ...
 
 
 class Owner(NamedTuple):
@@ -47,38 +42,52 @@ class Owner(NamedTuple):
         return task is not None and task is not caller.task and not task.done()
 
 
+class TaskLease(NamedTuple):
+    """A lease that a task holds."""
+
+    owner: Owner
+    shared: bool
+    holder: Callable[[], Holder | None]  # returns None after a loss or a release
+
+
 class _BlockedCaller:
     def __init__(self, name: Name, shares: float) -> None:
-        self.name, self.shares = name, shares
-        self.loop, self.task = asyncio.get_running_loop(), asyncio.current_task()
+        self.name = name
+        self.shares = shares
+        self.loop = asyncio.get_running_loop()
+        self.task = asyncio.current_task()
 
 
 # There is no mutex, which a fork could leave locked. A race can only hide a deadlock.
-_leases: dict[Name, dict[TaskLease, Owner]] = {}
+_leases: dict[Name, dict[object, TaskLease]] = {}  # by the lock's name and the lease
 _blocked: dict[_BlockedCaller, Abort] = {}
 
 
 def current_owner(acquire: Abort | None) -> Owner | None:
     """Return the calling task, if there is one."""
-    if (loop := _running_loop()) and (task := asyncio.current_task(loop)):
+    if (loop := _blockable_loop()) and (task := asyncio.current_task(loop)):
         return Owner(weakref.ref(loop), weakref.ref(task), acquire)
     return None
 
 
-def set_owner(name: Name, lease: TaskLease, owner: Owner | None) -> None:
-    """Record which task holds lease. Pass None once its release no longer depends on an event loop."""
-    if owner:
-        _leases.setdefault(name, {})[lease] = owner
-        for caller, abort in _blocked.copy().items():
-            if caller.name == name:
-                _abort_if_deadlocked(caller, abort)
-    elif (leases := _leases.get(name)) and leases.pop(lease, None) and not leases:
+def note(name: Name, lease: object, held: TaskLease) -> None:
+    """Record which task holds lease."""
+    _leases.setdefault(name, {})[lease] = held
+    for caller, abort in _blocked.copy().items():
+        if caller.name == name:
+            _abort_if_deadlocked(caller, abort)
+
+
+def forget(name: Name, lease: object) -> None:
+    """Record that the release of lease no longer depends on an event loop."""
+    leases = _leases.get(name)
+    if leases and leases.pop(lease, None) and not leases:
         _leases.pop(name, None)
 
 
 def blocks_a_loop() -> bool:
     """Report whether waiting in this thread would block an event loop."""
-    return _running_loop() is not None
+    return _blockable_loop() is not None
 
 
 def is_asyncio_coroutine(frame: FrameType) -> bool:
@@ -105,27 +114,28 @@ def abort_on_deadlock(name: Name, shares: float, abort: Abort) -> Iterator[None]
         _blocked.pop(caller, None)
 
 
-def _running_loop() -> asyncio.AbstractEventLoop | None:
+def _blockable_loop() -> asyncio.AbstractEventLoop | None:
     """Return the running loop, or None with greenlets: one may see another's loop, but does not block it."""
-    loop = asyncio._get_running_loop()
+    loop = running_loop()
     return None if loop is None or native.green() else loop
 
 
 def _abort_if_deadlocked(caller: _BlockedCaller, abort: Abort) -> None:
     if error := _deadlock_of(caller):
-        abort.error = error
-        abort.set()
+        abort.fail(error)
 
 
 def _deadlock_of(caller: _BlockedCaller) -> DeadlockError | None:
-    owners = _leases.get(caller.name, {}).copy()
-    stopped = [lease for lease, owner in owners.items() if owner.is_stopped_by(caller) and lease._holder()]
-    if len(stopped) < caller.shares and all(lease._shared for lease in stopped):
+    leases = _leases.get(caller.name, {}).copy().values()
+    stopped = [lease for lease in leases if lease.owner.is_stopped_by(caller) and lease.holder()]
+    if len(stopped) < caller.shares and all(lease.shared for lease in stopped):
         return None
+
+    _, key = caller.name
     error = DeadlockError(
-        f"acquire {caller.name[1]!r}: a task holds the lock, and waiting here would block its event loop. "
+        f"acquire {key!r}: a task holds the lock, and waiting here would block its event loop. "
         "Write async with, or await acquire_async()",
-        key=caller.name[1],
+        key=key,
     )
-    error.holder = stopped[0]._holder()
+    error.holder = stopped[0].holder()
     return error

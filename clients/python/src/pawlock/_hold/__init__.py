@@ -1,1 +1,8 @@
-"""A granted lock, until its release."""
+"""A granted lock, until its release.
+
+- held: what Lease and MultiLease share, which is mostly `with lease`
+- lease, multi_lease: renewal, loss, release and detach, for one lock and for several
+- keeper: a client's waiters, leases and timers, and the order in which close ends them
+- lost_event: the type of Lease.lost
+- resume_lock: keeps two processes from resuming one handle
+"""

@@ -9,9 +9,7 @@ from types import FrameType, TracebackType
 from typing import TYPE_CHECKING
 
 from .._aio import tasks
-from .._aio.threadless import Operation
 from .._callers import exits, nesting
-from .._callers.task_leases import Owner
 from .._errors import LockLostError, StaleTokenError
 from .._runtime import hosts
 
@@ -22,11 +20,18 @@ EXIT_LOST = 79  # as in the CLI
 
 
 class Held(ABC):
+    """One lease or several.
+
+    A leading underscore hides a member from users. The methods that are declared here are the interface
+    through which with blocks, tasks and transactions use a lease.
+    """
+
     lost: threading.Event
     _committing = False  # whether a fenced transaction may have committed, so that a loss is no error
 
-    def __init__(self, name: str) -> None:
-        self._name = name
+    def __init__(self, name: str, key_of_rows: str | None) -> None:
+        self._name = name  # the quoted keys, for messages
+        self._key_of_rows = key_of_rows  # the key of a lock that must outlast a Django transaction
         self._blocks: list[tasks.Block] = []
 
     @abstractmethod
@@ -42,42 +47,31 @@ class Held(ABC):
     def release(self) -> None: ...
 
     @abstractmethod
-    def _loss(self) -> str: ...
+    def _loss(self) -> str:
+        """Return why a lock is lost, or "" if none is."""
 
     @abstractmethod
-    def _watch(self, on_loss: Callable[[], None]) -> None: ...
+    def _lost_key(self) -> str | None:
+        """Return the key of a lost lock, or None. A loss caused by closing the client does not count."""
 
     @abstractmethod
-    def _set_owner(self, owner: Owner | None) -> None: ...
+    def _watch(self, on_loss: Callable[[], None]) -> None:
+        """Call on_loss when a lock is lost, or now if one already is. It must not block."""
 
     @abstractmethod
-    def _note_block(self, caller: FrameType) -> None: ...
+    def _note_block(self, caller: FrameType) -> None:
+        """Record that a with block holds the lease, for Client.close and the deadlock checks."""
 
     @abstractmethod
     def _is_in_block(self) -> bool: ...
-
-    @abstractmethod
-    def _is_overtaken_by_close(self) -> bool: ...
-
-    @abstractmethod
-    def _key_of_rows(self) -> str | None:
-        """Return the key of a lock that must outlast a Django transaction, or None."""
 
     @abstractmethod
     def _release_if_skipped(self, exit_method: object, forget: Callable[[], None] = ...) -> None:
         """If Python drops exit_method before the release, call forget and release in the background."""
 
     @abstractmethod
-    def _start_job(self) -> None:
-        """Count the run of a once job, because the caller is about to get its lease.
-
-        Until then a release leaves the job due. Client.close can come long after the grant, while a multi
-        waits for a later key, or while the caller's task waits for its event loop.
-        """
-
-    @abstractmethod
-    def _lost_key(self) -> str | None:
-        """Return the key of a lost lock, or None. A loss caused by closing the client does not count."""
+    def _plan_release(self) -> tasks.ReleasePlan:
+        """Say how a task must release. From now on, the deadlock checks don't count that task as a holder."""
 
     def _refuse_false_success(self, error: BaseException | None) -> None:
         """Replace an exit with the status 0 if the lock was lost.
@@ -95,10 +89,6 @@ class Held(ABC):
                 f"lock {self._name} is already in a with block, and the end of this one would release it. "
                 "Use the lease without with. To release it early, call lease.release()"
             )
-
-    def _release_operation(self) -> Operation[None] | None:
-        """Return the asyncio form of release, which needs no worker thread, or None if there is none."""
-        return None
 
     def _begin_commit(self) -> None:
         """Raise LockLostError if the lease has ended. Otherwise make the block ignore a later loss.
@@ -128,8 +118,8 @@ class Held(ABC):
 
         try:
             self.check()
-            if key := self._key_of_rows():
-                hosts.refuse_open_transaction(key)
+            if self._key_of_rows:
+                hosts.refuse_open_transaction(self._key_of_rows)
         except BaseException:
             self.release()
             raise

@@ -25,15 +25,19 @@ WITHDRAW_FIRST_FOR = 1.0  # Slow withdrawals must leave time for the releases.
 
 
 class Waiting(Protocol):
+    """An acquire that has not finished."""
+
     abort: Abort
 
-    def _close(self) -> None: ...
+    def withdraw(self) -> None: ...
 
 
 class Renewable(Protocol):
+    """A lease, as close sees it."""
+
     key: str
 
-    def _renew_automatically(self) -> object: ...
+    def renew(self) -> None: ...
     def _tell_to_stop(self) -> None: ...
     def _stop_for_close(self) -> bool: ...
     def _release_for_close(self) -> None: ...
@@ -52,6 +56,11 @@ class Runner:
     def current() -> "Runner":
         return Runner(threading.get_ident(), nesting.owner())
 
+    def note_own_close(self, gives_up_at: float) -> None:
+        """Record that this block stands still until a call of close returns."""
+        self.is_closing = True
+        self.close_gives_up_at = gives_up_at
+
     def stops_by_blocking(self, block: "Runner") -> bool:
         """Report whether block stands still while this caller blocks its thread."""
         return block.thread == self.thread
@@ -67,9 +76,9 @@ class Keeper:
     Deadlines have their own timers, so that a burst of renewals can't delay the detection of a loss.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, label: str | None) -> None:
         self.pid = os.getpid()
-        self.default_label = f"{socket.gethostname()}:{self.pid}"
+        self.label = label or f"{socket.gethostname()}:{self.pid}"
         self.closed = False
         self._disconnect: Callable[[], None] | None = None  # set once only blocks need the connection
 
@@ -126,7 +135,7 @@ class Keeper:
         # may use up the time for the releases.
         began = clock.now()
         while waits and clock.now() < began + WITHDRAW_FIRST_FOR:
-            waits.pop()._close()
+            waits.pop().withdraw()
         give_up = max(began, clock.now() - WITHDRAW_FIRST_FOR) + CLOSE_FOR
 
         for lease in self.blocks.copy():
@@ -136,7 +145,7 @@ class Keeper:
         for wait in waits:
             if clock.now() >= give_up:
                 disconnect()
-            wait._close()
+            wait.withdraw()
 
         self._disconnect = disconnect
         self._wait_for_blocks(stops, give_up)
@@ -163,8 +172,7 @@ class Keeper:
         blocks = self.blocks.copy()
         own = [block for block in blocks.values() if stops(block)]
         for block in own:
-            block.is_closing = True
-            block.close_gives_up_at = give_up
+            block.note_own_close(give_up)
 
         for lease, block in blocks.items():
             while lease in self.blocks and clock.now() < give_up:

@@ -2,6 +2,8 @@
 
 Lease has the mutex, reads the clock and sends the requests. Its three parts decide, and call nobody: Term
 knows when it ends, Pace when it is renewed, and JobRun whether the run of a once job counts.
+
+Users get the Lease itself, so what only an acquire may do with it is in the functions after the class.
 """
 
 import logging
@@ -13,14 +15,15 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from types import FrameType
-from typing import Any
+from typing import Any, NamedTuple
 
 from .._aio import tasks
 from .._aio.threadless import Finish, Operation, Outcome, Request, Steps
 from .._callers import exits, nesting, task_leases
-from .._errors import LockLostError, PawlError, UnavailableError
+from .._errors import LockLostError, PawlError, UnavailableError, may_have_arrived
 from .._observe.events import AcquireEvents, LeaseEvents
-from .._requests.server import DETACH, LAST_TIMEOUT, SINGLE_USE, GoneError, Server
+from .._requests.responses import GoneError
+from .._requests.server import DETACH, LAST_TIMEOUT, SINGLE_USE, Server
 from .._rules.job_run import JobRun
 from .._rules.pace import Pace
 from .._rules.term import Term
@@ -37,6 +40,14 @@ RELEASE_FOR = 15.0
 RELEASE_TIMEOUT = 5.0
 
 
+class Renewal(NamedTuple):
+    """A manual renewal that is yet to be sent."""
+
+    expires_at: float  # when the lease expires without it
+    timeout: float
+    send: Callable[[float], PawlError | None]  # takes a timeout, and returns the error if it fails
+
+
 class Lease(Held):
     """One acquisition of a lock. Get it from a Lock or Client.resume, and don't construct it yourself.
 
@@ -51,13 +62,13 @@ class Lease(Held):
     __slots__ = (
         "_events",
         "_exit_watches",
-        "_guards_rows",
         "_job",
         "_mutex",
         "_on_end",
         "_pace",
         "_release_is_owed",
         "_resume_lock",
+        "_resumed",
         "_term",
         "_warned_of_failed_release",
     )
@@ -88,8 +99,10 @@ class Lease(Held):
         once: bool = False,
         guards_rows: bool = False,
         resume_lock: ResumeLock | None = None,
+        owner: task_leases.Owner | None = None,
+        is_rival: bool = False,
     ) -> None:
-        super().__init__(repr(key))
+        super().__init__(repr(key), key if guards_rows else None)
         self.key = key
         self.token = grant["token"]
         self.lost = LostEvent(self._loss)
@@ -103,8 +116,8 @@ class Lease(Held):
         self._auto_renew = auto_renew
         self._shared = shared
         self._label = label
-        self._guards_rows = guards_rows
-        self._stands_for_a_rival = False  # whether MemoryClient.occupy has acquired it
+        self._resumed = resumed
+        self._is_rival = is_rival  # whether MemoryClient.occupy has acquired it
         # SINGLE_USE tells the server that the claim's id will not be used again. A resumed lease can't
         # guarantee that, because another process generated the id.
         self._release_header = "" if resumed else SINGLE_USE
@@ -127,6 +140,8 @@ class Lease(Held):
         with self._mutex:
             self._schedule()
             keeper.leases.add(self)
+        if owner:
+            self._set_owner(owner)
 
     # Loss
 
@@ -141,7 +156,6 @@ class Lease(Held):
         return bool(self._loss()) or self._term.released
 
     def _loss(self) -> str:
-        """Return why the lock is lost, or "" if it is not."""
         # A forked child must not take _mutex: one of the parent's threads may have held it at the fork.
         if os.getpid() != self._keeper.pid:
             return f"lock {self.key!r} belongs to process {self._keeper.pid}: acquire a lock after the fork"
@@ -224,7 +238,8 @@ class Lease(Held):
         retry.
         """
         self.check()
-        failure = self._send_renewal(self._renew_timeout())
+        renewal = self._plan_renewal()
+        failure = renewal.send(renewal.timeout)
 
         self.check()  # A loss matters more than the failure, which would invite a retry.
         if failure:
@@ -252,8 +267,9 @@ class Lease(Held):
     def _renew_automatically(self) -> PawlError | None:
         return self._send_renewal(self._pace.automatic_timeout(), native=True)
 
-    def _renew_timeout(self) -> float:
-        return self._pace.manual_timeout(self._term.expires_at - clock.now())
+    def _plan_renewal(self) -> Renewal:
+        expires_at = self._term.expires_at
+        return Renewal(expires_at, self._pace.manual_timeout(expires_at - clock.now()), self._send_renewal)
 
     def _send_renewal(self, timeout: float, header: str = "", native: bool = False) -> PawlError | None:
         """Send one renewal, and return its error if it fails."""
@@ -383,16 +399,16 @@ class Lease(Held):
             self._release_is_owed = self._stop(to_release=True)
 
     def _unschedule(self) -> None:
-        self._set_owner(None)
+        task_leases.forget((self._server.store, self.key), self)
         self._keeper.leases.discard(self)
         self._keeper.deadlines.remove(self._loss)
         self._keeper.renewals.remove(self._renew_when_due)
         if self not in self._keeper.releasing:  # Otherwise _release notifies, after the store's response.
             self._notify_end()
 
-    def _after_end(self, call: Callable[[], None]) -> None:
-        """Call call when the lease is lost or detached, or its release has returned. It may come twice."""
-        self._on_end = call
+    def _after_end(self, on_end: Callable[[], None]) -> None:
+        """Call on_end, perhaps twice, when the lease is lost or detached, or its release has returned."""
+        self._on_end = on_end
         if self._has_ended():
             self._notify_end()
 
@@ -401,8 +417,10 @@ class Lease(Held):
             self._on_end = None
             call()
 
-    def _release_operation(self) -> Operation[None]:
-        return Operation(self._server, self._release_steps())
+    def _plan_release(self) -> tasks.ReleasePlan:
+        task_leases.forget((self._server.store, self.key), self)
+        operation = Operation(self._server, self._release_steps())
+        return tasks.ReleasePlan(self._keeper.is_overtaken_by_close(self), operation)
 
     def _release_steps(self) -> Steps[None]:
         """Release for an asyncio task, without raising LockLostError."""
@@ -459,7 +477,7 @@ class Lease(Held):
         """Send the release, with retries. Return the last error if the server never confirmed it."""
         retry_for = RELEASE_FOR if self._server.retry is None else self._server.retry
         retries_end_at = min(self._term.expires_at, began + retry_for)  # An expired lock needs no release.
-        may_have_arrived = False  # whether a failed request may have released the lock
+        may_be_released = False  # whether a failed request may have released the lock
         unhandled = [first_failure] if first_failure else []
 
         while True:
@@ -469,7 +487,7 @@ class Lease(Held):
                 self._send_release(self._release_timeout())
                 return None
             except GoneError as gone:
-                if self._was_lost_before_release(gone, may_have_arrived):
+                if self._was_lost_before_release(gone, may_be_released):
                     self._lose(gone.reason, str(gone), warn=False)
                 return None
             except PawlError as error:
@@ -478,18 +496,18 @@ class Lease(Held):
 
                 # Only an UnavailableError is temporary.
                 if isinstance(error, UnavailableError) and (left := retries_end_at - clock.now()) > 0:
-                    may_have_arrived |= error._may_have_arrived
+                    may_be_released |= may_have_arrived(error)
                     time.sleep(min(random.uniform(0.1, 0.5), left))
                     continue
 
                 self._warn_of_failed_release(error)
                 return error
 
-    def _was_lost_before_release(self, gone: GoneError, may_have_arrived: bool) -> bool:
+    def _was_lost_before_release(self, gone: GoneError, may_be_released: bool) -> bool:
         """Report whether `gone` is a loss, given that the lease was valid when its release began."""
         if gone.reason == "forced":  # Neither a release nor an expiry explains that.
             return True
-        if may_have_arrived:  # An earlier request of this release may have removed the claim.
+        if may_be_released:  # An earlier request of this release may have removed the claim.
             return False
         if gone.repeated:  # The server has received this release before.
             return False
@@ -531,8 +549,14 @@ class Lease(Held):
             "the release of %r was not confirmed: %s. The lock will expire after its TTL", self.key, error
         )
 
-    def _close(self) -> None:
-        """Release the lease because its client is closing, unless a with block will release it."""
+    # Closing the client
+
+    def _turn_away(self) -> None:
+        if self._resumed:  # The lock stays with its handle.
+            self._stop()
+            return
+
+        self.allow_retry()
         if self._stop_for_close():
             self._release_for_close()
 
@@ -576,9 +600,6 @@ class Lease(Held):
         else:
             self._release_resume_lock()
             self._keeper.releasing.discard(self)
-
-    def _is_overtaken_by_close(self) -> bool:
-        return self._keeper.is_overtaken_by_close(self)
 
     # Detaching
 
@@ -625,7 +646,7 @@ class Lease(Held):
     def _renew_to_detach(self) -> PawlError | None:
         return self._send_renewal(self._pace.detach_timeout(), DETACH)
 
-    # Fencing, and what ties a lease to its observer, its with block and its task
+    # Fencing
 
     def fence(self, cursor: Any, dialect: str, resource: str | None = None) -> None:
         """Check the fencing token in a SQL transaction, so that a former holder can't write.
@@ -658,8 +679,9 @@ class Lease(Held):
         """Like fence, but for an async cursor, an asyncpg connection, or SQLAlchemy's async classes."""
         await Guard(dialect, resource, self.key, self.token, self._shared).run_async(cursor)
 
-    def _observe(self, acquire: AcquireEvents, undo: Callable[[], object]) -> None:
-        """Report the grant to the observer, and enable the lease's later events. undo gives up the lease."""
+    # What ties a lease to its observer, its with block and its task
+
+    def _observe(self, acquire: AcquireEvents) -> None:
         waited = acquire.finish()
         if waited is None:  # The observer already knows that the acquire was cancelled.
             return
@@ -676,18 +698,20 @@ class Lease(Held):
             # release it.
             self.allow_retry()
             with suppress(LockLostError):
-                undo()
+                if self._resumed:  # The lock stays with its handle.
+                    self._hand_over(None)
+                else:
+                    self.release()
             raise
 
     def _note_block(self, caller: FrameType) -> None:
-        """Record that a with block holds the lease, for Client.close and the deadlock checks."""
         if os.getpid() != self._keeper.pid:  # A forked child must not take _mutex, as _loss explains.
             return
 
         with self._mutex:
             if self._term.released:
                 return
-            if self._stands_for_a_rival:  # It simulates another process, for which a caller may wait.
+            if self._is_rival:  # It simulates another process, for which a caller may wait.
                 return
 
             self._keeper.blocks[self] = Runner.current()
@@ -695,13 +719,13 @@ class Lease(Held):
                 self._server.store, self.key, self._shared, self._holder, caller
             )
 
-        self._set_owner(task_leases.current_owner(None))
+        if owner := task_leases.current_owner(None):
+            self._set_owner(owner)
+        else:
+            task_leases.forget((self._server.store, self.key), self)
 
     def _is_in_block(self) -> bool:
         return self in self._keeper.blocks and not self._term.released
-
-    def _key_of_rows(self) -> str | None:
-        return self.key if self._guards_rows else None
 
     def _release_if_skipped(self, exit_method: object, forget: Callable[[], None] = lambda: None) -> None:
         def recover() -> None:
@@ -713,22 +737,20 @@ class Lease(Held):
         watch.recover = recover
         self._exit_watches += (watch,)
 
-    def _set_owner(self, owner: task_leases.Owner | None) -> None:
+    def _set_owner(self, owner: task_leases.Owner) -> None:
         """Record the asyncio task that must release this lease, for the deadlock checks."""
         # Without a block and without auto_renew, the task may let the lease expire on purpose, so a caller
         # that waits for the lock is not deadlocked.
-        is_outside_block = owner and owner.acquire
+        is_outside_block = owner.acquire is not None
         if is_outside_block and not self._auto_renew:
             return
 
         name = self._server.store, self.key
-        task_leases.set_owner(name, self, owner)
-        if not owner:
-            return
+        task_leases.note(name, self, task_leases.TaskLease(owner, self._shared, self._holder))
 
         # The lease may have ended in another thread before its owner was recorded.
         if self._term.is_over():
-            task_leases.set_owner(name, self, None)
+            task_leases.forget(name, self)
 
     def _holder(self) -> Holder | None:
         """Describe this holder, unless the lease has ended."""
@@ -737,3 +759,22 @@ class Lease(Held):
         if any(watch() is None for watch in self._exit_watches):  # Its block is over, and its release is due.
             return None
         return Holder(self._label, self.token, self._term.expires_at - clock.now())
+
+
+def report_grant(lease: Lease, events: AcquireEvents) -> None:
+    """Tell the observer of lease, and enable its later events. After an exception, the lease is given up."""
+    lease._observe(events)
+
+
+def start_job(lease: Lease) -> None:
+    """Count the run of a once job, because the caller is about to get its lease.
+
+    Until then a release leaves the job due. Client.close can come long after the grant, while a multi
+    waits for a later key, or while the caller's task waits for its event loop.
+    """
+    lease._start_job()
+
+
+def turn_away(lease: Lease) -> None:
+    """End a lease that its caller will never get, because the client was closed during the grant."""
+    lease._turn_away()

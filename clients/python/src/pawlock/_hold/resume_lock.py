@@ -15,7 +15,8 @@ from contextlib import suppress
 from typing import Any
 
 from .._errors import LockHeldError, PawlError, UnavailableError, is_denial
-from .._requests.server import GoneError, Server
+from .._requests.responses import GoneError
+from .._requests.server import Server
 from .._rules.handle import Handle
 
 

@@ -25,7 +25,8 @@ class Reporter:
     """Calls a client's observer, and keeps its exceptions away from the locks."""
 
     def __init__(self, observer: object, may_block: bool) -> None:
-        self._observer, self.may_block = observer, may_block
+        self._observer = observer
+        self.may_block = may_block
         self._logged: set[str] = set()
 
     def report(self, context: contextvars.Context, event: str, *args: object) -> None:
@@ -55,7 +56,9 @@ class AcquireEvents:
     def __init__(self, reporter: Reporter, key: str, wait: float) -> None:
         self.report: Callable[..., None] = partial(reporter.report, contextvars.copy_context())
         self.may_block = reporter.may_block
-        self._key, self._wait, self._began = key, wait, clock.now()
+        self._key = key
+        self._wait = wait
+        self._began = clock.now()
         self._started = False
         self._finished = threading.Lock()  # acquired by the first outcome, and never released
 
@@ -98,8 +101,10 @@ class LeaseEvents:
     """
 
     def __init__(self, acquire: AcquireEvents, lease_mutex: AbstractContextManager[object]) -> None:
-        self._report, self.may_block = acquire.report, acquire.may_block
-        self._pid, self.began = os.getpid(), clock.now()
+        self._report = acquire.report
+        self.may_block = acquire.may_block
+        self._pid = os.getpid()
+        self.began = clock.now()
         self._delivering = threading.RLock()  # Lock order: this first, then the lease's mutex.
         self._lease_mutex = lease_mutex  # guards the fields below
         self._queue: deque[tuple[object, ...]] = deque()

@@ -24,10 +24,15 @@ class Pause(NamedTuple):
 
 class StoreWatch:
     def __init__(self, metrics: object, store_name: str) -> None:
-        self._reporter, self._context = Reporter(metrics, may_block=False), contextvars.Context()
-        self.background: Warnings | None = None  # that of the client's keeper, which a fork replaces
+        self._reporter = Reporter(metrics, may_block=False)
+        self._context = contextvars.Context()
+        self._background: Warnings | None = None
         self._store = re.sub(r"^the store |://.*", "", store_name)  # the URL's scheme
         self._reporter.report(self._context, "opened", self._store)
+
+    def report_through(self, background: Warnings) -> None:
+        """Name what reports for native threads under gevent. A fork replaces it."""
+        self._background = background
 
     def failed(self, op: str, sent: float, native: bool = False) -> None:
         """Record a request that got no response."""
@@ -49,8 +54,8 @@ class StoreWatch:
         if op not in MEASURED:
             return
         report = partial(self._reporter.report, self._context, "answered", self._store, op, took, served)
-        if native and self.background and green():  # Green locks would hang a native thread.
-            self.background.add(report)
+        if native and self._background and green():  # Green locks would hang a native thread.
+            self._background.add(report)
         else:
             report()
 

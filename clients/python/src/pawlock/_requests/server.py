@@ -2,6 +2,7 @@
 
 import _socket
 import json
+import logging
 import math
 import socket
 import ssl
@@ -11,7 +12,7 @@ from http.client import HTTPException
 from typing import Any, NoReturn, TypeVar
 from urllib.parse import quote
 
-from .._errors import InvalidDurationError, LockHeldError, PawlError, UnavailableError, nothing_done, paused
+from .._errors import STOPPING, PawlError, UnavailableError, code_of, nothing_done
 from .._observe.store_watch import StoreWatch
 from .._rules.attempts import RETRY_FOR
 from .._runtime import clock, signals
@@ -20,19 +21,9 @@ from .._transport.link import Link
 from .._transport.pool import Pool, pool_of
 from .._transport.private import PrivateServer
 from .._transport.shared import SharedServer
-from .._values import blocker_of
+from .responses import FROM_THE_STORE, decode
 from .turns import Abort, Turn, at_once
 
-FIELDS: dict[str, dict[str, type]] = {
-    "acquire": {"token": int, "left_ms": int, "waited_ms": int, "handle": str},
-    "renew": {"left_ms": int},
-    "release": {},
-    "withdraw": {},
-    "ask": {},
-    "force-release": {},
-    "lock": {"holders": list},
-}
-OK, GONE, LOCKED = FROM_THE_STORE = 200, 410, 423
 # Request headers. Each is sent with the value "true".
 SINGLE_USE = "Pawl-Single-Use"
 DETACH = "Pawl-Detach"
@@ -47,44 +38,30 @@ RESEND_PAUSE = 0.05
 T = TypeVar("T")
 
 
-class GoneError(PawlError):
-    """The store does not have the claim. If repeated is set, the server got this release before."""
-
-    def __init__(self, message: str, reason: str, repeated: bool) -> None:
-        super().__init__(message)
-        self.reason, self.repeated = reason, repeated
-
-
-class BlockedError(LockHeldError):
-    """The key of a once job has no known holder, as when a SQL transaction blocks it."""
-
-
-class OverdueError(LockHeldError):
-    """The holder of a once job's key has not finished, although its period is over."""
-
-    age = math.inf  # the seconds since it started
-
-
 class Server:
     """The connections of one client to its server."""
 
     def __init__(
         self, place: SharedServer | PrivateServer, retry: float | None = None, metrics: object = None
     ) -> None:
+        self._place: SharedServer | PrivateServer | None = place  # None once the client is closed
         self.retry = retry  # the client's retry option
-        self._place: SharedServer | PrivateServer | None = place
         self.private = isinstance(place, PrivateServer)
         self.store = id(place) if self.private else place.name  # equal for the clients of one server
         self.store_name = place.store_name if isinstance(place, PrivateServer) else place.name
         self.traits = place.traits
         self.watch = StoreWatch(metrics, self.store_name) if metrics else None
-        self.reached = (
-            False  # True once a shared server accepts a connection, or a private server's store responds.
-        )
-        self.failing_since = math.inf  # when the first acquire that failed since the last response was sent
-        self.warned_of_outage = False  # reset by each response from the store
-        self._resend_until = math.inf  # set by send_last's first resend, and reset by a response
-        self._callers, self._renewals = pool_of(place.route, native=False), pool_of(place.route, native=True)
+
+        # True once a shared server accepts a connection, or a private server's store responds.
+        self.reached = False
+
+        # The current outage. A response from the store resets these.
+        self.failing_since = math.inf  # when the first acquire that failed was sent
+        self._warned_of_outage = False
+        self._resend_until = math.inf  # when send_last stops resending
+
+        self._callers = pool_of(place.route, native=False)
+        self._renewals = pool_of(place.route, native=True)
         if isinstance(place, PrivateServer):
             place.add_user(self)
 
@@ -161,6 +138,15 @@ class Server:
                     raise
             time.sleep(RESEND_PAUSE)
 
+    def note_failed_acquire(self, sent: float) -> None:
+        self.failing_since = min(self.failing_since, sent)
+
+    def warn_of_outage(self, error: Exception) -> None:
+        """Log that waiters keep waiting for the store, but only once in each outage."""
+        if not self._warned_of_outage:
+            self._warned_of_outage = True
+            logging.getLogger("pawlock").warning("still waiting for %s: %s", self.store_name, error)
+
     def turn(self, op: str) -> Turn:
         """Return a place in the queue that limits how many requests for op are in flight."""
         return Turn((self.store, op), at_once())
@@ -199,11 +185,14 @@ class Server:
     ) -> dict[str, Any]:
         if (place := self._place) is None:
             raise PawlError(f"{op} {key!r}: the client is closed")
-        what, request = f"{op} {key!r} at {place.name}", _encode(place, op, key, body, header)
+        what = f"{op} {key!r} at {place.name}"
+        request = _encode(place, op, key, body, header)
+
         # Renewals run in native threads, and need native sockets. Other callers may be greenlets, which need
         # the patched socket module.
         pool, sockets = (self._renewals, _socket) if native else (self._callers, socket)
-        connection, sent = None, clock.now()
+        connection = None
+        sent = clock.now()
         try:
             connection = pool.take() or place.connect(sockets, timeout)
             self.reached |= not self.private
@@ -211,13 +200,18 @@ class Server:
         except (OSError, HTTPException) as error:
             if signals.is_from_handler(error):
                 raise
+
             is_cancelled = abort and abort.is_set()
             if self.watch and not is_cancelled:
                 self.watch.failed(op, sent, native)
             if isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SSL:
                 raise PawlError(f"{what}: {error}. Check the URL and ssl_context") from error
+
             message = f"{what}: {error}. {place.advice}"
-            raise (nothing_done if connection is None else UnavailableError)(message) from error
+            if connection is None:
+                raise nothing_done(message) from error
+            raise UnavailableError(message) from error
+
         return self._read(op, what, sent, status, text, native)
 
     def _read(
@@ -225,20 +219,22 @@ class Server:
     ) -> dict[str, Any]:
         if self.watch:
             self.watch.responded(op, sent, status, text, native)
+
         answered = status in FROM_THE_STORE
         if answered:
-            self.warned_of_outage = False
+            self._warned_of_outage = False
             self._resend_until = math.inf
         if answered or b'"starting":true' in text:
-            self.reached, self.failing_since = True, math.inf
-        return _decode(op, what, status, text, self.private)
+            self.reached = True
+            self.failing_since = math.inf
+        return decode(op, what, status, text, self.private)
 
     def _exchange(
         self, connection: Connection, pool: Pool, request: bytes, timeout: float, abort: Abort | None
     ) -> tuple[int, bytes]:
         try:
             if abort:
-                abort.interrupt = connection.interrupt
+                abort.on_set(connection.interrupt)
                 if abort.is_set():
                     raise ConnectionAbortedError
             status, text, reusable = connection.exchange(request, timeout)
@@ -248,7 +244,8 @@ class Server:
             raise
         finally:
             if abort:
-                abort.interrupt = None
+                abort.on_set(None)
+
         if reusable and self._place and not (abort and abort.is_set()):
             pool.put(connection)
         else:
@@ -270,7 +267,7 @@ def with_retries(request: Callable[[], T]) -> T:
 
 def _may_be_stopping(error: UnavailableError) -> bool:
     """Report whether the server said that it is stopping, or the connection to it has failed."""
-    if error._code == "stopping":
+    if code_of(error) == STOPPING:
         return True
     connection_error = error.__cause__
     return connection_error is not None and not isinstance(connection_error, TimeoutError)
@@ -287,70 +284,3 @@ def _encode(
         f"POST {place.path}/v1/{op} HTTP/1.1\r\n{place.headers}Accept-Encoding: identity\r\n"
         f"{extra}Content-Type: application/json\r\nContent-Length: {len(text)}\r\n\r\n{text}"
     ).encode()
-
-
-def _decode(op: str, what: str, status: int, text: bytes, private: bool) -> dict[str, Any]:
-    try:
-        answer = json.loads(text)
-    except ValueError:
-        if status in FROM_THE_STORE and text[:1] in (b"", b"{"):
-            raise UnavailableError(f"{what}: the response was truncated") from None
-        answer = None
-    why = "the response is not from pawl serve. Check the URL and the proxy"
-    if isinstance(answer, dict):
-        if status == OK and all(type(answer.get(k)) is kind for k, kind in FIELDS[op].items()):
-            return answer
-        why = str(answer.get("summary") or answer.get("error", why))
-        if status == LOCKED:
-            raise _held(why, answer)
-        if status == GONE:
-            raise GoneError(why, str(answer.get("reason", "expired")), answer.get("repeated") is True)
-    else:
-        answer = {}
-
-    # The server's advice for a missing table is for Go programs.
-    why = why.replace("call sqlstore.Migrate", "run the statements from pawlock.lock_tables in a migration")
-
-    code = answer.get("code")
-    message = why if private else f"{what}: status {status}: {why}"
-    # A shared server's store credentials may be fixed while the caller waits, so a denial there is temporary.
-    # A private server has this process's own credentials, so its denial is final.
-    passing = (status == 500 or status >= 502) and not (private and code == "denied")
-    error: PawlError
-    if "paused_ms" in answer:
-        error = paused(message)
-    elif status in (408, 429) or code in ("not_done", "stopping"):
-        error = nothing_done(message)
-    elif answer.get("field") in ("ttl_ms", "every_ms"):
-        error = InvalidDurationError(message)
-    else:
-        error = (UnavailableError if passing else PawlError)(message)
-    if isinstance(error, UnavailableError) and isinstance(left_ms := answer.get("retry_after_ms"), int):
-        error.retry_after = left_ms / 1000
-    error._code = code
-    raise error
-
-
-def _held(why: str, answer: dict[str, Any]) -> LockHeldError:
-    if answer.get("blocked") is True:
-        return BlockedError(why)
-
-    error: LockHeldError
-    match answer:
-        case {"overrun": True, "holders": [{"age_ms": int(age_ms)}, *_]}:
-            error = OverdueError(why)
-            error.age = age_ms / 1000
-        case _:
-            error = LockHeldError(why + _once_hint(answer))
-    error.holder = blocker_of(answer)
-    return error
-
-
-def _once_hint(answer: dict[str, Any]) -> str:
-    """Explain a key that stays locked for a period, which would otherwise look like a stuck lock."""
-    match answer:
-        case {"holders": [{"done": True, "left_ms": int(ms)}, *_]}:
-            return f". The job has already run, and can run again in {math.ceil(ms / 1000)} s"
-        case {"holders": [{"kind": "once"}, *_]}:
-            return ". The job has already started, and may still be running"
-    return ""

@@ -55,31 +55,58 @@ def long_waits(requests_at_once: int) -> int:
 class Abort:
     """A flag that interrupts an acquire's current request, retry pause or wait in a local queue."""
 
-    interrupt: Callable[[], None] | None = None
-    error: PawlError | None = None  # the DeadlockError for the caller, if the deadlock check has set the flag
+    error: PawlError | None = None  # what the caller gets instead of a cancellation: see fail
+    _interrupt: Callable[[], None] | None = None
     _happened = False
+
+    def on_set(self, interrupt: Callable[[], None] | None) -> None:
+        """Name what ends the current step. Check is_set afterwards, because the flag may be set already."""
+        self._interrupt = interrupt
 
     def set(self) -> None:
         self._happened = True
-        if interrupt := self.interrupt:
+        if interrupt := self._interrupt:
             interrupt()
+
+    def fail(self, error: PawlError) -> None:
+        """Set the flag, and make the acquire raise error."""
+        self.error = error
+        self.set()
 
     def is_set(self) -> bool:
         return self._happened
 
     def wait(self, timeout: float) -> None:
         event = native.callers_event()
-        self.interrupt = event.set
+        self._interrupt = event.set
         if not self._happened:
             event.wait(timeout)
 
 
 class _Queue:
+    """The turns that have one name. Only they use it, under their mutex."""
+
     def __init__(self) -> None:
         self.going: dict[Turn, int] = {}  # the admitted turns, with their weights
         self.urgent: OrderedDict[Turn, None] = OrderedDict()
         self.waiting: OrderedDict[Turn, None] = OrderedDict()
         self.answers = 0  # how many turns have ended without a failure
+
+    def admit_waiters(self, failure: UnavailableError | None) -> list[Turn]:
+        """Admit the turns that now fit, in order, and return them."""
+        admitted = []
+        while waiters := self.urgent or self.waiting:
+            head = next(iter(waiters))
+            if head.is_cancelled():
+                del waiters[head]
+                continue
+            if not head.fits(self):
+                break
+
+            del waiters[head]
+            head.admit(self, failure)
+            admitted.append(head)
+        return admitted
 
 
 class Turn:
@@ -95,20 +122,33 @@ class Turn:
     ) -> None:
         self.came = False
         self.failure_ahead = ""  # the previous turn's error, as text: an exception would keep frames alive
-        self.wake: Callable[[], None] | None = None  # called by the thread that admits this turn
-        self.cancelled: Callable[[], bool] | None = None  # reports a cancellation before the task sees it
-        self._name, self._room, self._weight, self._urgent = name, capacity - weight, weight, urgent
-        self._queue: _Queue | None = None
+        self._wake: Callable[[], None] | None = None
+        self._cancelled: Callable[[], bool] | None = None
+
+        self._name = name
+        self._weight = weight
+        self._room = capacity - weight  # the most that the other admitted turns may weigh
+        self._urgent = urgent
+        self._queue: _Queue | None = None  # None until this turn has joined it
+
         home = os.getpid(), native.thread_of_greenlets(), group
-        self._mutex, self._queues = _queues.get(home) or _queues.setdefault(
-            home, (native.original("RLock")(), {})
-        )
+        if home not in _queues:
+            _queues.setdefault(home, (native.original("RLock")(), {}))  # Another thread may be first.
+        self._mutex, self._queues = _queues[home]
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         self.leave(error if isinstance(error, UnavailableError) else None)
+
+    def on_admission(self, wake: Callable[[], None], cancelled: Callable[[], bool]) -> None:
+        """Let a task wait without a thread. The thread that admits this turn calls wake.
+
+        cancelled reports a cancellation before the task sees it, so that the queue can skip this turn.
+        """
+        self._wake = wake
+        self._cancelled = cancelled
 
     def wait_for_answers(self, what: str, timeout: float, abort: Abort | None = None) -> None:
         """Wait for the turn. Raise UnavailableError if no request ahead gets a response for `timeout`."""
@@ -126,9 +166,9 @@ class Turn:
         self._join()
         if not self.came and timeout > 0:
             event = native.callers_event()
-            self.wake = event.set
+            self._wake = event.set
             if abort:
-                abort.interrupt = event.set
+                abort.on_set(event.set)
             if not (self.came or (abort and abort.is_set())):  # Either may have happened during the setup.
                 ctrl_c.wait(event.wait, timeout if timeout < threading.TIMEOUT_MAX else None)
         return self.came
@@ -137,42 +177,50 @@ class Turn:
         """Leave the queue, and wake the turns that now fit. Calling it twice is safe."""
         if (queue := self._queue) is None:
             return
+
         with self._mutex:
-            self.wake = self.cancelled = None
-            if not queue.going.pop(self, 0):
+            self._wake = self._cancelled = None
+            was_admitted = queue.going.pop(self, 0)
+            if not was_admitted:
                 (queue.urgent if self._urgent else queue.waiting).pop(self, None)
             elif failure is None:
                 queue.answers += 1
-            called = []
-            while waiters := queue.urgent or queue.waiting:
-                head = next(iter(waiters))
-                if head.cancelled and head.cancelled():
-                    del waiters[head]
-                    continue
-                if not head._fits(queue):
-                    break
-                del waiters[head]
-                queue.going[head], head.failure_ahead, head.came = head._weight, str(failure or ""), True
-                called.append(head)
+
+            admitted = queue.admit_waiters(failure) if queue.urgent or queue.waiting else []
             if not queue.going and self._queues.get(self._name) is queue:
                 del self._queues[self._name]
-        for turn in called:
-            if wake := turn.wake:
-                wake()
+
+        for turn in admitted:
+            turn.wake()
+
+    # The other turns of the queue call these four.
+
+    def is_cancelled(self) -> bool:
+        return bool(self._cancelled and self._cancelled())
+
+    def fits(self, queue: _Queue) -> bool:
+        return sum(queue.going.values()) <= self._room
+
+    def admit(self, queue: _Queue, failure_ahead: UnavailableError | None) -> None:
+        queue.going[self] = self._weight
+        self.failure_ahead = str(failure_ahead or "")
+        self.came = True
+
+    def wake(self) -> None:
+        if wake := self._wake:
+            wake()
 
     def _join(self) -> _Queue:
         if queue := self._queue:
             return queue
         with self._mutex:
             queue = self._queue = self._queues[self._name] = self._queues.get(self._name) or _Queue()
-            if queue.urgent or queue.waiting or not self._fits(queue):
+            if queue.urgent or queue.waiting or not self.fits(queue):
                 (queue.urgent if self._urgent else queue.waiting)[self] = None
             else:
-                queue.going[self], self.came = self._weight, True
+                queue.going[self] = self._weight
+                self.came = True
         return queue
-
-    def _fits(self, queue: _Queue) -> bool:
-        return sum(queue.going.values()) <= self._room
 
 
 class KeyTurn(Turn):
@@ -186,10 +234,12 @@ class KeyTurn(Turn):
     def __init__(self, store: object, key: str, capacity: int, shares: int, timed: bool) -> None:
         weight = 1 if timed else max(capacity // shares, 1)
         super().__init__((store, "key", timed, key), capacity, weight, group="keys")
-        self._shares, self._timed, self._long_waits = shares, timed, long_waits(capacity)
+        self._shares = shares
+        self._timed = timed
+        self._long_waits = long_waits(capacity)
 
-    def _fits(self, queue: _Queue) -> bool:
-        if not super()._fits(queue):
+    def fits(self, queue: _Queue) -> bool:
+        if not super().fits(queue):
             return False
         asking = len(queue.going) + 1
         return not self._timed or asking <= self._shares or self._is_fair_share(queue, asking)

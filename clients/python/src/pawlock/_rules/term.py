@@ -30,7 +30,8 @@ class Term:
 
     def due_loss(self, now: float) -> str:
         """Return the reason for which the lease must now be lost, or "". After a release, there is none."""
-        if now < self.deadline() or self.is_over():
+        is_valid = now < self.expires_at and now < self.max_hold_at
+        if is_valid or self.is_over():
             return ""
         return "max-hold" if self.max_hold_at <= self.expires_at else "expired"
 

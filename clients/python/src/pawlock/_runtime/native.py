@@ -22,7 +22,8 @@ def green() -> bool:
     """Report whether gevent or eventlet has patched this process."""
     if "gevent.monkey" not in sys.modules and "eventlet.patcher" not in sys.modules:
         return False
-    gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
+    gevent = sys.modules.get("gevent.monkey")
+    eventlet = sys.modules.get("eventlet.patcher")
     if gevent and (gevent.is_module_patched("threading") or gevent.is_module_patched("socket")):
         return True
     return bool(eventlet and eventlet.already_patched)
@@ -83,10 +84,12 @@ class Event(threading.Event):
 
     def __init__(self) -> None:
         super().__init__()
-        self._green, self._happened = green(), False
+        self._green = green()
+        self._happened = False
 
     def __repr__(self) -> str:
-        kind, state = type(self), "set" if self._happened else "unset"
+        kind = type(self)
+        state = "set" if self._happened else "unset"
         return f"<{kind.__module__}.{kind.__qualname__} at {id(self):#x}: {state}>"
 
     __str__ = __repr__

@@ -57,7 +57,8 @@ class Timers:
                 if not self._times:
                     self._running = False
                     return []
-                first, now = min(self._times.values()), clock.now()
+                first = min(self._times.values())
+                now = clock.now()
                 if first <= now:
                     due = [call for call, at in self._times.items() if at <= now]
                     due.sort(key=self._times.__getitem__)

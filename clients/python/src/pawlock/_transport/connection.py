@@ -69,12 +69,14 @@ class Connection:
     def __init__(
         self, connected: socket.socket, context: ssl.SSLContext | None = None, host: str = ""
     ) -> None:
-        self._socket, self._file = connected, _file_of(connected)
+        self._socket = connected
+        self._file = _file_of(connected)
         self._port = _port_of(connected) if self._file and self._file[1] == 0 else 0
         self._tls: ssl.SSLObject | None = None
         self._unread = b""
         if context is not None:
-            self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+            self._incoming = ssl.MemoryBIO()
+            self._outgoing = ssl.MemoryBIO()
             try:
                 self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
                 self._complete(self._tls.do_handshake)

@@ -7,7 +7,6 @@ No code here waits indefinitely for a mutex. A signal handler or a finalizer may
 thread that holds the mutex, and would deadlock.
 """
 
-import asyncio
 import json
 import math
 import os
@@ -20,6 +19,7 @@ from collections import deque
 from collections.abc import Callable
 
 from .._runtime import clock, signals, workers
+from .._runtime.loops import running_loop
 from .connection import IDLE_FOR, Connection
 
 PROTOCOL = "pawl-multiplex/1"
@@ -59,7 +59,8 @@ class Exchange:
 
     def __init__(self, op: str, header: str, body: dict[str, object], timeout: float) -> None:
         self.line = f"/v1/{op} {header or '-'} {json.dumps(body)}".encode()
-        self.timeout, self.deadline = timeout, clock.now() + timeout
+        self.timeout = timeout
+        self.deadline = clock.now() + timeout
         self.id = 0  # 0 means that the request has not been written to the socket
 
 
@@ -67,7 +68,8 @@ class Link:
     """One process's connection to its server. The reader thread runs only while requests are in flight."""
 
     def __init__(self, connected: socket.socket) -> None:
-        self._socket, self._pid = connected, os.getpid()
+        self._socket = connected
+        self._pid = os.getpid()
         # The socket is closed only when this object is collected, or in a forked child. In both cases no
         # other thread can be using it.
         self.close = weakref.finalize(self, Connection(connected).close)
@@ -87,7 +89,8 @@ class Link:
         self._flushing_loop = 0  # the id of the event loop that is about to write the queue
 
         self._reading = threading.Lock()  # held by the reader thread; guards the fields below
-        self._upgraded, self._unread = False, b""
+        self._upgraded = False
+        self._unread = b""
         self._idle_since = math.inf
 
         self._writing = threading.Lock()  # guards the fields below
@@ -161,7 +164,7 @@ class Link:
 
     def _flush_soon(self) -> None:
         """Write the queued requests now, or after this event loop iteration to batch them in one write."""
-        loop = asyncio._get_running_loop()
+        loop = running_loop()
         if loop is None or len(self._open) == 1:
             self._flush()
         elif self._flushing_loop != id(loop):
@@ -188,7 +191,9 @@ class Link:
         return bool(self._queue or self._unsent) and not self._broken
 
     def _write(self) -> None:
-        lines, earlier_id, now = [self._unsent], self._last_id, clock.now()
+        lines = [self._unsent]
+        earlier_id = self._last_id
+        now = clock.now()
         while self._queue:
             entry = self._queue.popleft()
             lines.append(entry if isinstance(entry, bytes) else self._number(entry, now))

@@ -26,15 +26,17 @@ class Pool:
         weakref.finalize(self, _close_all, self._idle)
 
     def take(self) -> Connection | None:
-        with suppress(IndexError):
-            while True:
+        while True:
+            try:
                 connection, pid, until = self._idle.pop()
-                # Skip a connection that the server has closed. A release would fail on it with an unknown
-                # outcome, although it never arrived.
-                if pid == os.getpid() and time.monotonic() < until and connection.is_open():
-                    return connection
-                connection.close()  # In a forked child, this leaves the parent's connection open.
-        return None
+            except IndexError:
+                return None
+
+            # Skip a connection that the server has closed. A release would fail on it with an unknown
+            # outcome, although it never arrived.
+            if pid == os.getpid() and time.monotonic() < until and connection.is_open():
+                return connection
+            connection.close()  # In a forked child, this leaves the parent's connection open.
 
     def put(self, connection: Connection) -> None:
         if len(self._idle) < MAX_IDLE:

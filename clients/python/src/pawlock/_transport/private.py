@@ -32,7 +32,8 @@ def private_server(url: str, program: "str | os.PathLike[str]", own: bool = Fals
             "Install it with the wheel for this system (see docs/start/python.md), "
             "put it in PATH, or pass its path: Client(url, program=...)"
         )
-    path, environment = os.path.abspath(path), {**os.environ, "PAWL_URL": url}
+    path = os.path.abspath(path)
+    environment = {**os.environ, "PAWL_URL": url}
     environment.pop("_X_AMZN_TRACE_ID", None)  # AWS Lambda changes it for each call.
     if own:
         return PrivateServer(path, environment)
@@ -48,11 +49,14 @@ def private_server(url: str, program: "str | os.PathLike[str]", own: bool = Fals
 class PrivateServer:
     """Owns the server process, and restarts it if it dies. It exits when this object is collected."""
 
-    name, path, headers = "the private pawl serve", "", "Host: localhost\r\n"
+    name = "the private pawl serve"
+    path = ""
+    headers = "Host: localhost\r\n"
     advice = "Check the store with pawl doctor"
 
     def __init__(self, program: str, environment: dict[str, str]) -> None:
-        self._program, self._environment = program, environment
+        self._program = program
+        self._environment = environment
         self.route = object()
         self.store_name = _store_name(environment["PAWL_URL"])
         self._mutexes: dict[int, Any] = {}  # one for each pid, because a fork may leave one locked

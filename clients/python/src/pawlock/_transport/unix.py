@@ -83,8 +83,10 @@ class Process:
             for fd in (reader, *copies):
                 posix.close(fd)
 
-        self._pid, self._parent = pid, os.getpid()
-        self._input, self._pipe = writer, posix.fstat(writer)
+        self._pid = pid
+        self._parent = os.getpid()
+        self._input = writer
+        self._pipe = posix.fstat(writer)
         end = weakref.finalize(self, _stop_using, writer, self._pipe, pid, self._parent)
         end.atexit = False  # type: ignore[misc]  # Another exit handler may still release a lock.
         return end

@@ -50,7 +50,9 @@ def _kill_with_this_process(pid: int) -> None:
     """Put pid, but not its children, in a job object. If that fails, pawl still supervises its command."""
     import ctypes  # imported here, because only the pawl command needs it
 
-    extended_limit_information, kill_on_job_close, silent_breakaway_ok = 9, 0x2000, 0x1000
+    extended_limit_information = 9
+    kill_on_job_close = 0x2000
+    silent_breakaway_ok = 0x1000
     size = 144 if sys.maxsize > 1 << 32 else 112  # of JOBOBJECT_EXTENDED_LIMIT_INFORMATION
     limits = struct.pack("16xI", kill_on_job_close | silent_breakaway_ok).ljust(size, b"\0")
     kernel = ctypes.WinDLL("kernel32")
