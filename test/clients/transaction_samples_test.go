@@ -187,9 +187,9 @@ func nodeTransaction(name, page, function, send string, changes ...string) trans
 
 func pythonTransactions(which string) []transactionSample {
 	sample := func(name, key, page, begin, send string, changes ...string) transactionSample {
-		hangUp, copies := cannotHangUp, []string{"impatient"}
+		hangUp, copies, hang := cannotHangUp, []string{"impatient", "hanging"}, "hang()"
 		if strings.HasPrefix(send, "await") {
-			hangUp, copies = endsTheTask, append(copies, "stray", "branching")
+			hangUp, copies, hang = endsTheTask, append(copies, "stray", "branching"), "await hang_async()"
 		}
 		return transactionSample{name: name, key: key, hangUp: hangUp, copies: copies, command: func(t *testing.T) *exec.Cmd {
 			printed := change(t, blocks(t, page, "python", begin)[0], changes...)
@@ -205,6 +205,7 @@ func pythonTransactions(which string) []transactionSample {
 				"careless", afterWork("with suppress(Exception): "+sending(failingSQL)),
 				"limited", change(t, printed, "max_hold=600", fmt.Sprint("max_hold=", sampleLimit.Seconds())),
 				"impatient", change(t, printed, "wait=600", "wait=0.1"),
+				"hanging", afterWork(sending("SELECT 1"), hang),
 				"stray", afterWork(sending("SELECT 1"), "async def stray():", "    "+sending(failingSQL), "start(stray(), locals())"),
 				"branching", afterWork("async def branch():", "    await sleep(0.05)", "    "+sending("UPDATE account SET balance = 0"), "start(branch(), locals())", "raise ValueError"))
 		}}

@@ -28,6 +28,7 @@ class Latest(pawlock.Observer):
 latest = Latest()
 new_client = partial(pawlock.Client, os.environ["REDIS_URL"], observer=latest)
 branches = []
+hangs, woken = threading.Event(), threading.Event()
 
 
 def start(branch, variables):
@@ -44,10 +45,21 @@ async def join_branches():
             await session.close()
 
 
+def hang():
+    hangs.set()
+    woken.wait()
+
+
+async def hang_async():
+    await asyncio.to_thread(hang)
+
+
 names = {
     "locks": new_client(),
     "suppress": suppress,
     "start": start,
+    "hang": hang,
+    "hang_async": hang_async,
     "sleep": asyncio.sleep,
 }  # the samples' globals
 thread = ThreadPoolExecutor(1)  # Django has a connection for each thread.
@@ -153,6 +165,11 @@ async def main():
             task = asyncio.create_task(respond(call, call_sample(samples[order], name, arguments)))
         elif order == "renew":
             await respond(call, latest.lease.renew_async())
+        elif order == "await-hang":
+            await respond(call, asyncio.to_thread(hangs.wait))
+        elif order == "wake":
+            woken.set()
+            await respond(call, asyncio.sleep(0))
         elif order == "close":
             old, names["locks"] = names["locks"], new_client()
             threading.Thread(target=old.close).start()

@@ -1,5 +1,6 @@
 """SQLAlchemy's engines, sessionmakers and synchronous sessions."""
 
+import asyncio
 import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -121,7 +122,7 @@ async def _begin_async(db: Any, pool: Any, what: str) -> AsyncIterator[Begun]:
             try:
                 yield begun
             except BaseException:
-                await target.run_sync(lambda _: begun.prepare_rollback())
+                await begun.roll_back()
                 raise
 
 
@@ -169,9 +170,6 @@ class _Begun(Begun):
         self._check(canary)
         self._allow_commit()
 
-    def prepare_rollback(self) -> None:
-        self._may_commit = False
-
     def is_committed(self) -> bool:
         return self._is_committed()
 
@@ -196,14 +194,17 @@ class _Begun(Begun):
             self._has_begun_commit = True
             return
 
-        # SQLAlchemy forgets a transaction whose commit has failed, and would return it to the pool open.
         self._has_refused_commit = True
-        self.prepare_rollback()
+        self._discard_work()
+        raise self._early_commit()
+
+    def _discard_work(self) -> None:
+        """Roll back now. After a failed commit, SQLAlchemy would return the open transaction to the pool."""
         try:
             self._pooled.rollback()
-        except Exception as error:  # noqa: BLE001 - each driver has its own
+        except BaseException as error:
             self._connection.invalidate(error)
-        raise self._early_commit()
+            raise
 
     def _before_prepare(self, _connection: Any, _xid: object) -> None:
         """Like _before_commit, for a session with twophase=True, which rolls back by itself."""
@@ -222,43 +223,40 @@ class _Begun(Begun):
 class _AsyncBegun(_Begun):
     """A transaction whose connection other tasks can use while the block ends.
 
-    The driver queues their statements. One could fail between the last check and the commit, or follow the
-    rollback and commit with the pool's next user. So they are counted, and refused once it is too late.
+    One of them can also try to commit. Its refusal and the block's end must not roll back at the same time,
+    because that breaks the connection of some drivers. Whichever comes first does it.
     """
 
     def __init__(self, db: Any, target: Any, what: str, until_ended: ExitStack) -> None:
         super().__init__(db, target, what, until_ended)
         self.driver: str = self._engine.dialect.driver
-        self._mark = object()
-        self._statements = 0
+        self._tasks = _BlockTasks(what)
         self._async_engine: Any = None  # prepare_commit_async sets it
         self._is_lent = False
-        self._is_over = False
+        self._is_rolling_back = False
+        self._refusal: asyncio.Event | None = None  # if a refusal came first. It is set after its rollback
 
     @contextmanager
     def lend(self) -> Iterator[Any]:
-        self._listen_to_connection("before_cursor_execute", self._start_statement)
+        self._listen_to_connection("before_cursor_execute", self._tasks.start_statement)
         self._is_lent = True
         yield self.target
 
     async def prepare_commit_async(self, canary: Canary) -> None:
-        _ending.set(self._mark)
+        self._tasks.exempt_current()
         await self.target.run_sync(lambda _: self.prepare_commit(canary))
 
-        # None of this suspends the task, because the session has its connection.
         connection = await self.target.connection() if cursors.is_session(self.target) else self.target
         self._async_engine = connection.engine
 
-    def prepare_rollback(self) -> None:
-        super().prepare_rollback()
-        self._is_over = True
-        _ending.set(self._mark)
-
-        # This waits for the statements in the queue. On PostgreSQL, it also stops a task that sends its
-        # statements directly to the driver.
-        if self._is_lent and not self.in_test and self._connection.in_transaction():
-            with suppress(Exception):  # The block's own error matters more.
-                self._connection.exec_driver_sql(abort.FAIL if self.dialect == "postgres" else "SELECT 0")
+    async def roll_back(self) -> None:
+        """End a block that has failed, after the statements that other tasks have queued."""
+        self._may_commit = False
+        if self._refusal:
+            await self._refusal.wait()
+        elif self._is_lent:
+            self._is_rolling_back = True
+            await self.target.run_sync(self._roll_back)
 
     async def was_aborted(self, transaction_id: int) -> bool:
         if self.in_test:
@@ -278,17 +276,68 @@ class _AsyncBegun(_Begun):
         return False
 
     def _check(self, canary: Canary) -> None:
-        late_check = LateCheck(canary, lambda: self._statements)
+        late_check = LateCheck(canary, self._tasks.count)
         super()._check(canary)
         late_check.run(self._connection)
-        self._is_over = True
+        self._tasks.shut_out()
 
-    def _start_statement(self, *_: object) -> None:
-        if _ending.get(None) is self._mark:  # It is pawl's, or that of a hook.
+    def _roll_back(self, db: Any) -> None:
+        self._stop_tasks()
+        if self._has_refused_commit:  # meanwhile, so SQLAlchemy would send no rollback
+            super()._discard_work()
+        db.rollback()  # An async session's own exit would first let the other tasks run.
+
+    def _discard_work(self) -> None:
+        if self._is_rolling_back or self._refusal:
+            return
+
+        self._refusal = asyncio.Event()
+        try:
+            self._stop_tasks()
+            super()._discard_work()
+        finally:
+            self._refusal.set()
+
+    def _stop_tasks(self) -> None:
+        self._tasks.shut_out()
+        self._tasks.exempt_current()
+
+        # This waits for the statements in the queue. On PostgreSQL, it also stops a task that sends its
+        # statements directly to the driver.
+        if not self.in_test and self._connection.in_transaction():
+            with suppress(Exception):  # The block's own error matters more.
+                self._connection.exec_driver_sql(abort.FAIL if self.dialect == "postgres" else "SELECT 0")
+
+
+class _BlockTasks:
+    """Counts the statements of a block's tasks, and refuses them once it is too late.
+
+    The driver queues them. One could fail between the last check and the commit, or follow the rollback and
+    commit with the pool's next user.
+    """
+
+    def __init__(self, what: str) -> None:
+        self._what = what
+        self._mark = object()
+        self._statements = 0
+        self._is_over = False
+
+    def exempt_current(self) -> None:
+        """Ignore the statements of the task that ends the block, and so those of its hooks."""
+        _ending.set(self._mark)
+
+    def start_statement(self, *_: object) -> None:
+        if _ending.get(None) is self._mark:
             return
         if self._is_over:
             raise RuntimeError(f"{self._what}: {TOO_LATE}")
         self._statements += 1
+
+    def count(self) -> int:
+        return self._statements
+
+    def shut_out(self) -> None:
+        self._is_over = True
 
 
 def _check_session(session: Any, canary: Canary, listen: Listen) -> None:
