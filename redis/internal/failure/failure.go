@@ -17,6 +17,9 @@ import (
 	"github.com/pawlock/pawl/internal/retry"
 )
 
+// ErrReplaced is the refusal of a master whose successor the client has met.
+var ErrReplaced = errors.New("the address leads to the old master again: point it to the new one, or wait 10 s if you have switched back")
+
 // Explain classifies err, the error of a request. The argument what names the request in the
 // message. The result matches [driver.ErrRefused] if err proves that nothing was done,
 // [fs.ErrPermission] if the user lacks a permission, and [driver.ErrUnsupported] if the
@@ -81,6 +84,8 @@ func answered(what string, err error) error {
 		return fmt.Errorf("%s: %w: %w", what, fs.ErrPermission, err) // not ErrRefused, because the script had already started
 	case says("Protocol error: unauthenticated"):
 		err = Advise("NOAUTH Authentication required.", err)
+	case says("READONLY this master has been replaced"): // from roll/former.lua and roll/ticket.lua
+		return fmt.Errorf("%w: %w (%w)", driver.ErrRefused, ErrReplaced, err)
 	case says("replica-read-only"):
 		return fmt.Errorf("%w: %w", driver.ErrUnsupported, err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pawlock/pawl/driver"
 	"github.com/pawlock/pawl/internal/testkit/synctest"
+	"github.com/pawlock/pawl/redis/internal/failure"
 )
 
 const ms = time.Millisecond
@@ -28,6 +29,7 @@ type fakeStore struct {
 // A fakeMaster is the part of a fakeStore that a test sets.
 type fakeMaster struct {
 	id          string
+	former      string        // the master that it has replaced
 	delay       time.Duration // of each response, also to a probe
 	lookupDelay time.Duration // on top of that
 	refuses     bool          // requests fail at once
@@ -65,13 +67,16 @@ func (f *fakeStore) Register(ctx context.Context, _ uint16, g Greeting) (Reply, 
 	if err != nil {
 		return Reply{}, err
 	}
+	if g.Former == m.id {
+		return Reply{}, failure.ErrReplaced
+	}
 	if !slices.Contains([]string{"", m.id}, g.Known) && g.Checked != m.id {
 		return Reply{Master: m.id, Look: true, Intact: true, Removed: m.removed}, nil
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.greetings = append(f.greetings, g)
-	return Reply{Master: m.id, Ticket: m.id, Now: 1}, nil
+	return Reply{Master: m.id, Ticket: m.id, Now: 1, Former: m.former}, nil
 }
 
 func (f *fakeStore) Heartbeat(ctx context.Context, _ uint16, ticket, _ string, seen int64) (int64, error) {
@@ -187,7 +192,7 @@ func TestALeaseThatEndsDuringItsLookupIsLostOnlyIfItWasRenewed(t *testing.T) {
 			f.become(fakeMaster{id: "b", lookupDelay: 300 * ms})
 			time.Sleep(HeartbeatEvery + 100*ms)
 			if renews {
-				_, _ = r.Extend(t.Context(), c, granted) // the earlier master still responds
+				_, _ = r.Extend(t.Context(), c, func(string) (driver.Grant, error) { return granted() }) // the earlier master still responds
 			}
 			time.Sleep(1 * s)
 			if g, ok := f.checkIn("b"); !ok || g.Report != want {
@@ -214,7 +219,7 @@ func TestALossThatARenewalHasFoundIsReported(t *testing.T) {
 	withLease(t, c, func(t *testing.T, f *fakeStore, r *Client) {
 		f.become(fakeMaster{id: "b"})
 		time.Sleep(ms)
-		_, _ = r.Extend(t.Context(), c, func() (driver.Grant, error) { return driver.Grant{}, &driver.LostError{Reason: driver.Deleted} })
+		_, _ = r.Extend(t.Context(), c, func(string) (driver.Grant, error) { return driver.Grant{}, &driver.LostError{Reason: driver.Deleted} })
 		time.Sleep(1 * s)
 		if g, _ := f.checkIn("b"); g.Report != ReportLost {
 			t.Errorf("got the check-in %+v, want the report of a loss", g)
@@ -226,7 +231,7 @@ func TestALoserLooksForTheMasterUntilItsLeaseWouldHaveExpired(t *testing.T) {
 	c := lease(120 * s)
 	withLease(t, c, func(t *testing.T, f *fakeStore, r *Client) {
 		f.become(fakeMaster{refuses: true})
-		_, _ = r.Extend(t.Context(), c, func() (driver.Grant, error) { return driver.Grant{}, &driver.LostError{Reason: driver.Deleted} })
+		_, _ = r.Extend(t.Context(), c, func(string) (driver.Grant, error) { return driver.Grant{}, &driver.LostError{Reason: driver.Deleted} })
 		time.Sleep(119 * s)
 		f.become(fakeMaster{id: "b"})
 		time.Sleep(1 * s)
@@ -282,7 +287,7 @@ func TestARenewalThatTheCheckInHasMissedIsRepeated(t *testing.T) {
 	withLease(t, c, func(t *testing.T, f *fakeStore, r *Client) {
 		time.Sleep(1 * s)
 		copies := 0
-		_, err := r.Extend(t.Context(), c, func() (driver.Grant, error) {
+		_, err := r.Extend(t.Context(), c, func(string) (driver.Grant, error) {
 			if copies++; copies > 1 {
 				return driver.Grant{}, &driver.LostError{Reason: driver.Expired}
 			}

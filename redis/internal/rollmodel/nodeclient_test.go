@@ -175,8 +175,8 @@ func (c *nodeClient) Acquire(_ context.Context, claim driver.Claim, send func(ro
 	return driver.Grant{}, c.call("acquire", claim, send)
 }
 
-func (c *nodeClient) Extend(_ context.Context, claim driver.Claim, send func() (driver.Grant, error)) (driver.Grant, error) {
-	return driver.Grant{}, c.call("extend", claim, func(roll.Admission) (driver.Grant, error) { return send() })
+func (c *nodeClient) Extend(_ context.Context, claim driver.Claim, send func(string) (driver.Grant, error)) (driver.Grant, error) {
+	return driver.Grant{}, c.call("extend", claim, func(roll.Admission) (driver.Grant, error) { return send("") })
 }
 
 func (c *nodeClient) Release(claim driver.Claim) { _ = c.call("release", claim, nil) }
