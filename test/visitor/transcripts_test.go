@@ -52,6 +52,12 @@ func TestTheTranscriptsShowRealOutput(t *testing.T) {
 			shown := blocks(read(in.t, "../..", "docs/guides/commands.md"))
 			start := shown[slices.IndexFunc(shown, func(b block) bool { return b.lang == "sh" })].text
 			in.write("deploy.sh", start+`echo "deploying $1 with token $PAWL_FENCE"`)
+
+			// A server keeps the environment of the deploy that has started it. Its own deploy needs a new lock.
+			old := strings.TrimSpace(in.enter(`pawl run -q deploy -- sh -c 'export -p >inherited; echo $PAWL_FENCE'`))
+			if got := in.enter(". ./inherited; ./deploy.sh again"); !strings.Contains(got, "deploying again") || strings.Contains(got, old) {
+				in.t.Errorf("got %q, want a deploy with another token than %s", got, old)
+			}
 		},
 		"a deploy that starts a server": func(in *incident) { // the server lives as long as the test's files
 			in.script("deploy.sh", "while [ -e deploy.sh ]; do sleep 0.2; done >/dev/null 2>&1 &")
