@@ -1,72 +1,40 @@
-// How fence runs a statement with each driver and ORM, and reads its result or its error.
-// The package imports none of them, so it recognizes each by its public methods.
-import type { Transaction } from "../types.js";
+// A statement of pawl, and how to read its result or its error.
 
 /** Begins a statement. Otherwise Pgpool may send a SELECT to a standby. */
 export const ON_PRIMARY = "/*NO LOAD BALANCE*/";
 
+/** Runs a statement. It returns a promise only if the library is asynchronous. */
+export type Send = (sql: string) => unknown;
+
 export interface Executor {
-  /** Returns a promise only if the library is asynchronous. */
-  readonly execute: (sql: string) => unknown;
+  readonly execute: Send;
   /** The library says that this is not a transaction. Other callers may share its connections. */
   readonly isPool?: boolean;
 }
 
-interface Knex {
-  readonly isTransaction?: boolean;
-  raw(sql: string): unknown;
-}
-
-const ADVICE = "pass a Knex, Kysely, Drizzle or TypeORM transaction, a pg, mysql2, node:sqlite or better-sqlite3 connection, " +
+export const FENCE_ADVICE = "pass a Knex, Kysely, Drizzle or TypeORM transaction, a pg, mysql2, node:sqlite or better-sqlite3 connection, " +
   "or a function that runs a statement and returns its rows";
-const PRISMA_8_ADVICE = "with Prisma 8, pass " +
-  '(sql) => tx.query(tx.raw.sql(Object.assign([sql], { raw: [sql] })).returnsRow({ mark: "pg/text@1" }).build())';
 
-export function executorOf(db: Transaction): Executor {
-  if (isKnex(db)) return { execute: (sql) => db.raw(sql), isPool: !db.isTransaction };
-  if (typeof db === "function") return { execute: db };
-  if ("promise" in db) return executorOf(db.promise());
-  if (isPrisma8(db)) throw new TypeError(`fence does not know this driver: ${PRISMA_8_ADVICE}`);
-  if (hasQueryMethod(db)) return { execute: (sql) => db.query(sql) };
-  if ("prepare" in db && !("all" in db)) { // Exclude sqlite3, which has "all" and uses callbacks.
-    return { execute: (sql) => (returnsRows(sql) ? db.prepare(sql).all() : db.exec(sql)) };
-  }
-  if ("executeQuery" in db) return { execute: (sql) => db.executeQuery(compiledQuery(sql)), isPool: !db.isTransaction };
-  if ("$with" in db) { // Drizzle
-    if ("execute" in db) return { execute: (sql) => db.execute(sql) };
-    return { execute: (sql) => (returnsRows(sql) ? db.all(sql) : db.run(sql)) };
-  }
-  throw new TypeError(`fence does not know this driver: ${adviceFor(db)}`);
-}
+export const returnsRows = (sql: string): boolean => sql.startsWith("SELECT");
 
-const isKnex = (db: unknown): db is Knex => typeof db === "function" && "raw" in db && "queryBuilder" in db;
-const returnsRows = (sql: string): boolean => sql.startsWith("SELECT");
-
-/** Detects Prisma 8, whose `query` does not take a string, and would fail with an unhelpful error. */
-function isPrisma8(db: object): boolean {
-  return hasQueryMethod(db) && typeof (db as { raw?: { sql?: unknown } }).raw?.sql === "function";
-}
-
-/** Checks that `query` is a function, because Drizzle's `query` is an object that holds its tables. */
-function hasQueryMethod(db: object): db is { query(sql: string): PromiseLike<unknown> } {
+/** Checks that `query` is a function, because an ORM may keep its tables under that name. */
+export function hasQueryMethod(db: object): db is { query(sql: string): PromiseLike<unknown> } {
   return "query" in db && typeof db.query === "function";
 }
 
-/** Returns sql as a value of Kysely's interface CompiledQuery. */
-function compiledQuery(sql: string): object {
-  return { sql, parameters: [], query: { kind: "RawNode", sqlFragments: [sql], parameters: [] }, queryId: { queryId: "pawl_fence" } };
-}
-
-function adviceFor(db: object): string {
-  if ("afterCommit" in db) return "with Sequelize, pass (sql) => sequelize.query(sql, { transaction })";
-  if ("$queryRawUnsafe" in db) return "with Prisma, pass (sql) => tx.$queryRawUnsafe(sql)";
-  return ADVICE;
+/** Sends a statement whose failure is intended, or means only that the transaction has already ended. */
+export async function sendQuietly(send: Send, sql: string): Promise<void> {
+  try {
+    await send(sql);
+  } catch {
+    // The caller has a better error to report.
+  }
 }
 
 /** Like findValue, but throws if the result has no value. */
 export function valueOf(result: unknown): string {
   const value = findValue(result);
-  if (value === undefined) throw new TypeError(`fence got no row: ${ADVICE}`);
+  if (value === undefined) throw new TypeError(`fence got no row: ${FENCE_ADVICE}`);
   return value;
 }
 
@@ -91,8 +59,8 @@ export interface Failure {
 }
 
 interface WrappedError extends NodeJS.ErrnoException {
-  cause?: WrappedError; // Drizzle
-  original?: WrappedError; // Sequelize
+  cause?: WrappedError; // Drizzle, and Sequelize 7
+  original?: WrappedError; // Sequelize 6
   meta?: { driverAdapterError?: WrappedError }; // Prisma
   originalCode?: string; // Prisma
 }
@@ -103,7 +71,7 @@ export function failuresOf(error: unknown): Failure[] {
   let next = error as WrappedError | undefined;
   while (next && !chain.includes(next)) {
     chain.push(next);
-    next = next.original ?? next.meta?.driverAdapterError ?? next.cause;
+    next = next.meta?.driverAdapterError ?? next.cause ?? next.original;
   }
   return chain.map(({ code, originalCode, errno, message }) => ({ state: String(originalCode ?? code), errno, message: String(message) }));
 }

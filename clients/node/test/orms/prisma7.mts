@@ -2,6 +2,7 @@
 //
 //   prisma7.mts POSTGRES, with an empty database
 import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { PrismaPg } from "@prisma/adapter-pg";
 import { LockHeldError, MemoryClient, PawlError } from "pawlock";
@@ -51,4 +52,30 @@ await assert.rejects(once.transaction(db, "postgres", async (tx) => {
 await once.transaction(db, "postgres", (tx) => tx.$executeRawUnsafe(entry(2)));
 await assert.rejects(once.transaction(db, "postgres", () => {}), LockHeldError);
 
-await db.$disconnect();
+// A nested write is several statements, and Prisma does not stop it when another branch fails.
+await db.$executeRaw`CREATE TABLE entry (id serial PRIMARY KEY, account_id int)`;
+let nestedWrite: Promise<unknown> | undefined;
+await assert.rejects(lock.transaction(db, "postgres", (tx) => {
+  const missing = tx.account.findUniqueOrThrow({ where: { id: 99 } }).then();
+  nestedWrite = tx.account.update({ where: { id: 1 }, data: { balance: 0, entries: { create: [{}] } } }).then();
+  return Promise.all([missing, nestedWrite]);
+}), { code: "P2025" });
+await nestedWrite!.catch(() => {});
+assert.equal(await db.entry.count(), 0);
+
+// An earlier holder's transaction outlasts Prisma's time limit. The work still gets all of that limit.
+const TIME_LIMIT_MS = 5000;
+const limited = new PrismaClient({
+  adapter: new PrismaPg({ connectionString: process.argv[2], max: 1, options: "-c default_transaction_isolation=read\\ committed" }),
+  transactionOptions: { maxWait: 120_000, timeout: TIME_LIMIT_MS },
+});
+let waiter: Promise<unknown> | undefined;
+await db.$transaction(async (tx) => {
+  await tx.$executeRaw`UPDATE pawl_fence SET shared = shared`;
+  waiter = lock.transaction(limited, "postgres", (tx) => tx.entry.create({ data: { accountId: 1 } }));
+  await sleep(TIME_LIMIT_MS + 1000);
+});
+await waiter;
+assert.equal(await db.entry.count(), 1);
+
+await Promise.all([db.$disconnect(), limited.$disconnect()]);

@@ -2,23 +2,26 @@
 // faults through its own callers.
 //
 //   transactions.mts POSTGRES MYSQL SQLITE, with three empty databases
+//
+// It also runs on the oldest version of each library, so it uses only what those have.
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 
 import { sql as drizzleSql } from "drizzle-orm";
 import { integer, pgTable } from "drizzle-orm/pg-core";
 import { drizzle as drizzleMysql } from "drizzle-orm/mysql2";
 import { drizzle as drizzlePostgres } from "drizzle-orm/node-postgres";
 import knex from "knex";
-import { Kysely, MysqlDialect, PostgresDialect, sql as kyselySql } from "kysely";
+import { CompiledQuery, Kysely, MysqlDialect, PostgresDialect, sql as kyselySql } from "kysely";
 import mysqlCallbacks from "mysql2";
 import mysqlPromises from "mysql2/promise";
 import {
   DeadlockError, fenceTable, LockHeldError, LockLostError, MemoryClient, PawlError, StaleTokenError, type TransactionOf, UnavailableError,
 } from "pawlock";
-import { Sequelize } from "sequelize";
+import { type QueryOptions, Sequelize } from "sequelize";
 import { DataSource, EntitySchema } from "typeorm";
 
 type Dialect = "postgres" | "mysql";
@@ -62,6 +65,12 @@ before(async () => {
 });
 after(() => Promise.all([client.close(), admins.postgres.end(), admins.mysql.end()]));
 
+/** Returns the rows that other connections see, as plain objects. Unlike DELETE, it does not wait for an open write. */
+async function visible(dialect: Dialect): Promise<unknown> {
+  const result = await admins[dialect].query("SELECT id FROM account ORDER BY id");
+  return structuredClone("rows" in result ? result.rows : result[0]);
+}
+
 /** Returns how many rows were committed, and deletes them. */
 async function committed(dialect: Dialect = "postgres"): Promise<number> {
   assert.equal(await lock.locked(), false);
@@ -96,11 +105,13 @@ const libraries: Record<string, (dialect: Dialect) => Promise<[Transact, () => u
   },
   async Drizzle(dialect) {
     if (dialect === "postgres") {
-      const db = drizzlePostgres(postgres);
-      return [(lock, work) => lock.transaction(db, dialect, (tx) => work((sql) => tx.execute(drizzleSql.raw(sql)))), () => db.$client.end(), (sql) => db.execute(sql)];
+      const pool = pgPool();
+      const db = drizzlePostgres(pool as never);
+      return [(lock, work) => lock.transaction(db, dialect, (tx) => work((sql) => tx.execute(drizzleSql.raw(sql)))), () => pool.end(), (sql) => db.execute(sql)];
     }
-    const db = drizzleMysql(mysql);
-    return [(lock, work) => lock.transaction(db, dialect, (tx) => work((sql) => tx.execute(drizzleSql.raw(sql)))), () => db.$client.end(), (sql) => db.execute(sql)];
+    const pool = mysqlPromises.createPool(mysql);
+    const db = drizzleMysql(pool);
+    return [(lock, work) => lock.transaction(db, dialect, (tx) => work((sql) => tx.execute(drizzleSql.raw(sql)))), () => pool.end(), (sql) => db.execute(sql)];
   },
   async TypeORM(dialect) {
     const db = await new DataSource({ type: dialect, url: urls[dialect] }).initialize();
@@ -115,6 +126,62 @@ const libraries: Record<string, (dialect: Dialect) => Promise<[Transact, () => u
   },
 };
 
+// The oldest versions have one Sequelize.
+if (!process.env.OLDEST) {
+  libraries["Sequelize 7"] = async (dialect) => {
+    const db: Sequelize = new (require("@sequelize/core").Sequelize)({ dialect, url: urls[dialect] });
+    return [(lock, work) => lock.transaction(db, dialect, (transaction) => work((sql) => db.query(sql, { transaction }))), () => db.close(), (sql) => db.query(sql, { transaction: null })];
+  };
+}
+
+/** Returns the ids that MySQL has committed, and deletes them. */
+async function committedIds(): Promise<number[]> {
+  const [rows] = await admins.mysql.query<mysqlPromises.RowDataPacket[]>("SELECT id FROM account ORDER BY id FOR UPDATE");
+  await committed("mysql");
+  return rows.map(({ id }) => id);
+}
+
+const VICTIM = "INSERT INTO account VALUES (2)";
+const NEXT = "INSERT INTO account VALUES (3)";
+
+/**
+ * Runs a call on MySQL whose work awaits `collide` once, which inserts a row. From then on, VICTIM deadlocks: a rival has that
+ * row, and waits for the work's. The rival has written more, so it survives.
+ */
+async function besideRival(call: (collide: (send: Send) => Promise<void>) => Promise<unknown>): Promise<void> {
+  const rival = await admins.mysql.getConnection();
+  let rivalInserted: Promise<unknown> | undefined;
+  try {
+    await rival.query("BEGIN");
+    await rival.query(`INSERT INTO account VALUES (2), ${Array.from({ length: 200 }, (_, i) => `(${1000 + i})`)}`);
+    await call(async (send) => {
+      await send(INSERT);
+      rivalInserted = rival.query(INSERT).finally(() => rival.query("ROLLBACK"));
+    });
+  } finally {
+    await Promise.resolve(rivalInserted ?? rival.query("ROLLBACK")).finally(() => rival.release());
+  }
+}
+
+/** Fails unless the call rejects and stores nothing, although the deadlock comes after the work has returned. */
+async function checkStrayDeadlock(transact: Transact): Promise<void> {
+  let stray: PromiseLike<unknown> | undefined;
+  await besideRival((collide) => assert.rejects(transact(lock, async (send) => {
+    await collide(send);
+    stray = send("DO 1").then(() => Promise.allSettled([send(VICTIM), send(NEXT)]));
+  }), (error) => !(error instanceof PawlError)));
+  await stray;
+  assert.deepEqual(await committedIds(), []);
+}
+
+/** Fails unless a statement is refused after the call has failed. */
+async function checkLateStatement(transact: Transact, dialect: Dialect): Promise<void> {
+  let late: Send | undefined;
+  await assert.rejects(transact(lock, (send) => ((late = send), Promise.reject(failure))), RangeError);
+  await assert.rejects(async () => await late!(NEXT));
+  assert.equal(await committed(dialect), 0);
+}
+
 const failure = new RangeError("insufficient funds");
 const lose = () => client.lose("k");
 
@@ -125,7 +192,7 @@ const cases: [string, (send: Send) => unknown, unknown, number][] = [
   ["loses its lock", lose, LockLostError, 0],
   ["loses its lock, and throws", () => lose().then(() => Promise.reject(failure)), { name: "LockLostError", cause: failure }, 0],
   ["rolls back", (send) => send("ROLLBACK"), /has ended inside the work/, 0],
-  ["commits, and loses its lock", async (send) => (await send("COMMIT"), lose()), /^Error: .* has ended inside the work/, 1],
+  ["commits unnoticed, and loses its lock", async (send) => (await send("/* hidden */ COMMIT"), lose()), /^Error: .* has ended inside the work/, 1],
   ["returns promises", (send) => [2, 3].map((id) => sleep(20).then(() => send(`INSERT INTO account VALUES (${id})`))), undefined, 3],
   ["returns a promise that is rejected", () => [7, sleep(20).then(() => Promise.reject(failure))], RangeError, 0],
   ["returns a query that has not run", () => [{ then() {} }], /return Promise.all/, 0],
@@ -146,8 +213,7 @@ for (const [library, open] of Object.entries(libraries)) {
         assert.equal(await committed(dialect), rows, name);
 
         await outside(INSERT);
-        const seen = await admins[dialect].query("SELECT id FROM account"); // Unlike DELETE, it does not wait for an open write.
-        assert.deepEqual("rows" in seen ? seen.rows : seen[0], [{ id: 1 }], `a write through the pool, after a work that ${name}`);
+        assert.deepEqual(await visible(dialect), [{ id: 1 }], `a write through the pool, after a work that ${name}`);
         await committed(dialect);
       }
     });
@@ -166,11 +232,23 @@ for (const [library, open] of Object.entries(libraries)) {
       assert.equal(await committed(dialect), 0);
     });
 
+    test(`${library} on ${dialect} commits nothing of the statements that are queued or late when the work fails`, async (t) => {
+      const [transact, close] = await open(dialect);
+      t.after(close);
+      let queued: PromiseLike<unknown>[] = [];
+      await assert.rejects(transact(lock, (send) => Promise.all(queued = [1, 1, 2, 3, 4, 5].map(async (id) => await send(`INSERT INTO account VALUES (${id})`)))));
+      await Promise.allSettled(queued);
+      assert.equal(await committed(dialect), 0);
+
+      await checkLateStatement(transact, dialect);
+    });
+
     test(`${library} on ${dialect} sends as many statements for a hundred keys as for one`, async (t) => {
       const [transact, close] = await open(dialect);
       t.after(close);
       await transact(lock, () => {}); // This opens the connection.
-      const driver = dialect === "postgres" ? require("pg").Client : require("mysql2").Connection;
+      const prefersMysql = library === "TypeORM" && process.env.OLDEST; // TypeORM 0.3 takes that package if it is installed.
+      const driver = { postgres: require("pg").Client, mysql: prefersMysql ? require("mysql/lib/Connection") : require("mysql2").Connection }[dialect];
       const { mock } = t.mock.method(driver.prototype, "query");
 
       // PostgreSQL: BEGIN, the fence, the last check, COMMIT and, with an ORM, the question whether that has committed.
@@ -187,30 +265,31 @@ for (const [library, open] of Object.entries(libraries)) {
   test(`${library} on mysql commits no statement after a deadlock`, async (t) => {
     const [transact, close, outside] = await open("mysql");
     t.after(close);
-    const victim = "INSERT INTO account VALUES (2)";
-    const next = "INSERT INTO account VALUES (3)";
 
-    for (const [name, collide] of Object.entries<(send: Send) => PromiseLike<unknown>>({
-      "a caught error": (send) => send(victim).then(undefined, () => send(next)),
-      "a queued statement": (send) => Promise.all([send(victim), send(next)]),
+    for (const [name, then] of Object.entries<(send: Send) => PromiseLike<unknown>>({
+      "a caught error": (send) => send(VICTIM).then(undefined, () => send(NEXT)),
+      "a queued statement": (send) => Promise.all([send(VICTIM), send(NEXT)]),
     })) {
-      // The rival has written more, so it survives. It waits for the work's row, while the work waits for one of its rows.
-      const rival = await admins.mysql.getConnection();
-      await rival.query("BEGIN");
-      await rival.query(`INSERT INTO account VALUES (2), ${Array.from({ length: 200 }, (_, i) => `(${1000 + i})`)}`);
-      let rivalEnded: Promise<unknown> | undefined;
-      await assert.rejects(transact(lock, async (send) => {
-        await send(INSERT);
-        rivalEnded = rival.query(INSERT).then(() => rival.query("ROLLBACK"));
+      await besideRival((collide) => assert.rejects(transact(lock, async (send) => {
         await collide(send);
-      }), (error) => !(error instanceof PawlError), name);
-      await rivalEnded;
-      rival.release();
+        await then(send);
+      }), (error) => !(error instanceof PawlError), name));
 
       await outside("INSERT INTO account VALUES (4)");
-      assert.deepEqual((await admins.mysql.query("SELECT id FROM account"))[0], [{ id: 4 }], name);
+      assert.deepEqual(await visible("mysql"), [{ id: 4 }], name);
       await committed("mysql");
     }
+  });
+
+  test(`${library} on mysql checks again after a statement that the work did not await`, async (t) => {
+    const [transact, close] = await open("mysql");
+    t.after(close);
+    await checkStrayDeadlock(transact);
+
+    let healthy: PromiseLike<unknown> | undefined;
+    await transact(lock, (send) => void (healthy = send(INSERT).then(() => send(NEXT))));
+    await healthy;
+    assert.deepEqual(await committedIds(), [1, 3]);
   });
 
   test(`${library} lets a once job retry after a commit that is refused for serialization`, async (t) => {
@@ -239,7 +318,7 @@ test("a connection whose autocommit is off stays that way", async (t) => {
   t.after(() => db.end());
   await db.query("SET autocommit = 0");
   await lock.transaction(db, "mysql", () => {});
-  assert.deepEqual((await db.query("SELECT CONCAT(@@autocommit + 0) AS state"))[0], [{ state: "0" }]);
+  assert.deepEqual(structuredClone((await db.query("SELECT CONCAT(@@autocommit + 0) AS state"))[0]), [{ state: "0" }]);
 });
 
 test("a connection whose autocommit can't be restored is closed", async (t) => {
@@ -263,7 +342,7 @@ test("on MySQL, what a TypeORM subscriber writes after the transaction is commit
   const seen: unknown[] = [];
   const audit = async ({ manager }: { manager: DataSource["manager"] }) => {
     await manager.query(INSERT);
-    seen.push((await admins.mysql.query("SELECT id FROM account"))[0]);
+    seen.push(await visible("mysql"));
   };
   db.subscribers.push({ afterTransactionCommit: audit, afterTransactionRollback: audit });
 
@@ -292,38 +371,196 @@ for (const dialect of ["postgres", "mysql"] as const) {
   });
 }
 
-test("if autocommit stays on, no lock error denies what was committed after a MySQL deadlock", async (t) => {
-  const connection = await mysqlPromises.createConnection(mysql);
-  t.after(() => connection.end());
-  const db = drizzleMysql({ client: { query: connection.query.bind(connection) } as never }); // pawl does not know this driver.
-  const isDeadlock = (error: Error) => (error.cause as { errno?: number } | undefined)?.errno === 1213 && !(error instanceof PawlError);
+/** Returns a Transact for a pool of mysql2, whose work sends its statements through what handleOf returns. */
+function throughMysql2(handleOf: (tx: mysqlPromises.PoolConnection) => Promise<Send>): Transact {
+  return (lock, work) => lock.transaction(admins.mysql, "mysql", async (tx) => work(await handleOf(tx)));
+}
 
-  for (const [checksLease, error] of [[false, isDeadlock], [true, /^Error: .* may be committed/]] as const) {
-    const rival = await admins.mysql.getConnection();
-    await rival.query("BEGIN");
-    await rival.query(`INSERT INTO account VALUES (2), ${Array.from({ length: 200 }, (_, i) => `(${1000 + i})`)}`);
-    let rivalEnded: Promise<unknown> | undefined;
-    await assert.rejects(lock.transaction(db, "mysql", async (tx, lease) => {
-      await tx.execute(INSERT);
-      rivalEnded = rival.query(INSERT).then(() => rival.query("ROLLBACK"));
-      await tx.execute("INSERT INTO account VALUES (2)").catch(async (deadlock) => {
-        await tx.execute("INSERT INTO account VALUES (3)");
-        await lose();
-        if (checksLease) lease.check();
-        throw deadlock;
-      });
-    }), error as unknown as Error);
-    await rivalEnded;
-    rival.release();
-    assert.equal(await committed("mysql"), 1);
+/** Returns a Send for statements that prepare has prepared in advance. */
+async function preparing<S>(prepare: (sql: string) => Promise<S>, execute: (statement: S) => PromiseLike<unknown>): Promise<Send> {
+  const statements = new Map<string, S>();
+  for (const sql of [INSERT, "DO 1", VICTIM, NEXT]) statements.set(sql, await prepare(sql));
+  return (sql) => execute(statements.get(sql)!);
+}
+
+const callbacksOf = (tx: object): mysqlCallbacks.Connection => Reflect.get(tx, "connection");
+
+for (const [handle, handleOf] of Object.entries<Parameters<typeof throughMysql2>[0]>({
+  "a prepared statement": (tx) => preparing((sql) => tx.prepare(sql), (statement) => statement.execute([])),
+  "the connection with callbacks": async (tx) => (sql) => promisify(callbacksOf(tx).query)(sql as never),
+  "a prepared statement with callbacks": (tx) => preparing(promisify(callbacksOf(tx).prepare), (statement) => new Promise((resolve, reject) => {
+    statement.execute([], (error) => (error ? reject(error) : resolve(undefined)));
+  })),
+  "a second connection with promises": async (tx) => callbacksOf(tx).promise().query,
+})) {
+  test(`mysql2 counts and refuses what passes ${handle}`, async () => {
+    await checkStrayDeadlock(throughMysql2(handleOf));
+    await checkLateStatement(throughMysql2(handleOf), "mysql");
+  });
+}
+
+test("a commit inside the work is refused before it happens", async (t) => {
+  const refused = (call: Promise<unknown>) => assert.rejects(call, (error: Error) => /the work must not commit/.test(String(error.cause ?? error)));
+
+  for (const dialect of ["postgres", "mysql"] as const) {
+    for (const library of ["a pool", "Drizzle", "TypeORM"]) {
+      const [transact, close] = await libraries[library](dialect);
+      t.after(close);
+      for (const commit of { postgres: ["COMMIT", " end;"], mysql: ["commit", "BEGIN", "START TRANSACTION"] }[dialect]) {
+        await refused(transact(lock, async (send) => (await send(INSERT), await send(commit))));
+      }
+    }
+
+    const knexDb = knex({ client: { postgres: "pg", mysql: "mysql2" }[dialect], connection: urls[dialect] });
+    const sequelize = new Sequelize(urls[dialect], { logging: false });
+    const typeOrm = await new DataSource({ type: dialect, url: urls[dialect] }).initialize();
+    t.after(() => Promise.all([knexDb.destroy(), sequelize.close(), typeOrm.destroy()]));
+    await refused(lock.transaction(knexDb, dialect, async (tx) => (await tx.raw(INSERT), void tx.commit())));
+    await refused(lock.transaction(sequelize, dialect, async (transaction) => (await sequelize.query(INSERT, { transaction }), await transaction.commit())));
+    await refused(lock.transaction(typeOrm, dialect, async (tx) => (await tx.query(INSERT), await tx.queryRunner!.commitTransaction())));
+    assert.equal(await committed(dialect), 0);
   }
 
-  // Without a deadlock, a loss is still a lock error.
-  for (const end of [() => {}, () => Promise.reject(failure)]) {
-    await assert.rejects(lock.transaction(db, "mysql", (tx) => tx.execute(INSERT).then(lose).then(end)), LockLostError);
-    assert.equal(await committed("mysql"), 0);
+  for (const method of ["commit", "beginTransaction"] as const) {
+    await refused(lock.transaction(admins.mysql, "mysql", async (tx) => (await tx.query(INSERT), await tx[method]())));
   }
+  assert.equal(await committed("mysql"), 0);
 });
+
+test("a TypeORM subscriber may commit a transaction of its own after that of the call", async (t) => {
+  const db = await new DataSource({ type: "postgres", url: postgres }).initialize();
+  t.after(() => db.destroy());
+  const afterTransactionCommit = t.mock.fn(async (event: { manager: DataSource["manager"] }) => void event);
+  afterTransactionCommit.mock.mockImplementationOnce(({ manager }) => manager.transaction((tx) => tx.query(NEXT)));
+  db.subscribers.push({ afterTransactionCommit });
+  await lock.transaction(db, "postgres", (tx) => tx.query(INSERT));
+  assert.equal(await committed(), 2);
+});
+
+for (const [handle, send] of Object.entries<(tx: Kysely<unknown>, sql: string) => PromiseLike<unknown>>({
+  "a compiled query": (tx, sql) => tx.executeQuery(CompiledQuery.raw(sql)),
+  "a compiled query in a schema": (tx, sql) => tx.withSchema("tenant").executeQuery(CompiledQuery.raw(sql)),
+  "a query without plugins": (tx, sql) => kyselySql.raw(sql).execute(tx.withoutPlugins()),
+})) {
+  test(`Kysely counts and refuses ${handle}`, async (t) => {
+    const db = new Kysely<unknown>({ dialect: new MysqlDialect({ pool: require("mysql2").createPool(mysql) }) });
+    t.after(() => db.destroy());
+    const transact: Transact = (lock, work) => lock.transaction(db, "mysql", (tx) => {
+      assert.ok(tx instanceof Kysely && tx.isTransaction && tx.fn.countAll());
+      return work((sql) => send(tx, sql));
+    });
+    await checkStrayDeadlock(transact);
+    await checkLateStatement(transact, "mysql");
+  });
+}
+
+test("a nested transaction of Drizzle on postgres.js takes no statement after the work has failed", async (t) => {
+  const pool = require("postgres")(postgres, { connection: { client_encoding: "UTF8" } });
+  t.after(() => pool.end());
+  const db: ReturnType<typeof drizzlePostgres> = require("drizzle-orm/postgres-js").drizzle(pool);
+
+  await lock.transaction(db, "postgres", (tx) => tx.transaction((inner) => inner.execute(INSERT)));
+  assert.equal(await committed(), 1);
+  await checkLateStatement((lock, work) => lock.transaction(db, "postgres", (tx) => tx.transaction(async (inner) => work((sql) => inner.execute(sql)))), "postgres");
+});
+
+test("on MySQL, a work that never stops sending statements is rolled back", async () => {
+  let loop: Promise<void> | undefined;
+  await assert.rejects(lock.transaction(admins.mysql, "mysql", async (tx) => {
+    await tx.query(INSERT);
+    loop = assert.rejects(async () => {
+      for (;;) await tx.query("DO 1");
+    }, /it takes no more statements/);
+  }), /goes on sending statements/);
+  await loop;
+  assert.equal(await committed("mysql"), 0);
+});
+
+test("on MySQL, a hook of Sequelize may send a statement before each other one, and pawl leaves no hook behind", async (t) => {
+  const db = new Sequelize(mysql, { logging: false });
+  t.after(() => db.close());
+  await lock.transaction(db, "mysql", () => {});
+  assert.equal(db.hasHook("beforeQuery"), false);
+
+  db.addHook("beforeQuery" as never, (async ({ transaction, type }: QueryOptions) => {
+    const isOpen = transaction && !Reflect.get(transaction, "finished");
+    if (isOpen && type !== "SET") await db.query("SET @tenant = 1", { transaction, type: "SET" });
+  }) as never);
+  await lock.transaction(db, "mysql", (transaction) => db.query(INSERT, { transaction }));
+  assert.equal(await committed("mysql"), 1);
+});
+
+test("on MySQL, a subscriber of TypeORM may send a statement before each other one", async (t) => {
+  const db = await new DataSource({ type: "mysql", url: mysql }).initialize();
+  t.after(() => db.destroy());
+  db.subscribers.push({ beforeQuery: async ({ query, manager }) => void (query.startsWith("SET") || await manager.query("SET @tenant = 1")) });
+  await lock.transaction(db, "mysql", (tx) => tx.query(INSERT));
+  assert.equal(await committed("mysql"), 1);
+});
+
+test("on MySQL, TypeORM checks again after the subscribers of its commit", async (t) => {
+  const db = await new DataSource({ type: "mysql", url: mysql }).initialize();
+  t.after(() => db.destroy());
+  db.subscribers.push({ beforeTransactionCommit: ({ manager }) => Promise.allSettled([manager.query(VICTIM), manager.query(NEXT)]) });
+  await besideRival((collide) => assert.rejects(lock.transaction(db, "mysql", (tx) => collide((sql) => tx.query(sql))), /has ended inside the work/));
+  assert.deepEqual(await committedIds(), []);
+});
+
+// The oldest TypeORM has no beforeQuery.
+if (!process.env.OLDEST) {
+  test("on MySQL, a deadlock that overtakes TypeORM's COMMIT is no success", async (t) => {
+    const db = await new DataSource({ type: "mysql", url: mysql }).initialize();
+    t.after(() => db.destroy());
+    db.subscribers.push({ beforeQuery: async ({ query, manager }) => void (query === "COMMIT" && await manager.query(VICTIM).catch(() => {})) });
+    await besideRival((collide) => assert.rejects(lock.transaction(db, "mysql", (tx) => collide((sql) => tx.query(sql))), /has deadlocked/));
+    assert.deepEqual(await committedIds(), []);
+  });
+
+  test("on MySQL, TypeORM's last check waits for a statement that a subscriber delays", async (t) => {
+    const db = await new DataSource({ type: "mysql", url: mysql }).initialize();
+    t.after(() => db.destroy());
+    db.subscribers.push({ beforeQuery: async ({ query }) => void (query === VICTIM && await sleep(50)) });
+    await besideRival((collide) => assert.rejects(lock.transaction(db, "mysql", async (tx) => {
+      await collide((sql) => tx.query(sql));
+      tx.query(VICTIM).catch(() => {});
+    }), /has ended inside the work/));
+    assert.deepEqual(await committedIds(), []);
+  });
+}
+
+for (const dialect of ["postgres", "mysql"] as const) {
+  test(`on ${dialect}, a TypeORM subscriber of a failed work writes nothing, even while one of the rollback runs`, async (t) => {
+    const Account = new EntitySchema<{ id: number }>({ name: "account", columns: { id: { type: "int", primary: true } } });
+    const db = await new DataSource({ type: dialect, url: urls[dialect], entities: [Account] }).initialize();
+    t.after(() => db.destroy());
+    let [fail, wake] = [() => {}, () => {}];
+    let audit: Promise<unknown> | undefined;
+    db.subscribers.push({
+      afterInsert({ manager }) {
+        audit = new Promise<void>((resolve) => (wake = resolve)).then(() => manager.query(NEXT));
+        fail();
+        return audit;
+      },
+      afterTransactionRollback: () => (wake(), audit!.catch(() => {})),
+    });
+
+    await assert.rejects(lock.transaction(db, dialect, (tx) => {
+      const declined = new Promise((_, reject) => (fail = () => reject(failure)));
+      return Promise.all([declined, tx.insert(Account, { id: 1 })]);
+    }), RangeError);
+    await assert.rejects(audit!, /it takes no more statements/);
+    assert.equal(await committed(dialect), 0);
+  });
+
+  test(`on ${dialect}, TypeORM rolls back although a subscriber of the rollback fails`, async (t) => {
+    const db = await new DataSource({ type: dialect, url: urls[dialect], poolSize: 1 }).initialize();
+    t.after(() => db.destroy());
+    db.subscribers.push({ beforeTransactionRollback: () => Promise.reject(new Error("the subscriber has failed")) });
+    await assert.rejects(lock.transaction(db, dialect, (tx) => tx.query(INSERT).then(() => Promise.reject(failure))), RangeError);
+    await db.transaction((tx) => tx.query(NEXT));
+    assert.equal(await committed(dialect), 1);
+  });
+}
 
 test("a repository, a query builder or a callback of a failed work gets the refusal too", async (t) => {
   const refusal = /it has failed, so it takes no more statements/;
@@ -343,7 +580,7 @@ test("a repository, a query builder or a callback of a failed work gets the refu
     const insert = tx.insert(pgTable("account", { id: integer() }));
     return failAfter(async () => await insert.values({ id: 1 }));
   }), RangeError);
-  await assert.rejects(late, (error: Error) => refusal.test(String(error.cause)));
+  await assert.rejects(late, (error: Error) => refusal.test(String(error.cause ?? error)));
 
   await assert.rejects(lock.transaction(admins.postgres, "postgres", (tx) => {
     const query = tx.query as (sql: string, callback: (error: unknown) => void) => unknown;
@@ -431,20 +668,17 @@ test("a pool of mysql2 with callbacks gives a connection with promises", async (
   assert.equal(await committed("mysql"), 1);
 });
 
-test("Knex's own commit or rollback in the work is an error, and the lock outlasts the work", async (t) => {
+test("Knex's own rollback in the work is an error, and the lock outlasts the work", async (t) => {
   const db = knex({ client: "pg", connection: postgres });
   t.after(() => db.destroy());
-  for (const [end, rows] of [["commit", 1], ["rollback", 0]] as const) {
-    let wasLocked = false;
-    await assert.rejects(lock.transaction(db, "postgres", async (tx) => {
-      await tx.raw(INSERT);
-      await tx[end]();
-      await sleep(20);
-      wasLocked = await lock.locked();
-      await lose();
-    }), (error) => !(error instanceof PawlError));
-    assert.deepEqual([wasLocked, await committed()], [true, rows]);
-  }
+  let wasLocked = false;
+  await assert.rejects(lock.transaction(db, "postgres", async (tx) => {
+    await tx.raw(INSERT);
+    await tx.rollback();
+    await sleep(20);
+    wasLocked = await lock.locked();
+  }));
+  assert.deepEqual([wasLocked, await committed()], [true, 0]);
 });
 
 test("a lock error of a commit hook does not deny the commit", async (t) => {
@@ -464,7 +698,7 @@ test("a commit hook that waits for the call's own key fails immediately", async 
   await assert.rejects(lock.transaction(db, "postgres", (tx) => tx.afterCommit(hook)), (error: Error) => error.cause instanceof DeadlockError);
 });
 
-test("Drizzle on one connection takes one call after another, and refuses one that overlaps", async (t) => {
+test("Drizzle on one connection takes one call after another, and refuses one that overlaps or is nested", async (t) => {
   const [pgConnection, mysqlConnection] = [await admins.postgres.connect(), await mysqlPromises.createConnection(mysql)];
   t.after(() => Promise.all([pgConnection.release(), mysqlConnection.end()]));
   const drizzles = { postgres: drizzlePostgres(pgConnection as never), mysql: drizzleMysql(mysqlConnection) };
@@ -477,6 +711,14 @@ test("Drizzle on one connection takes one call after another, and refuses one th
     })));
     await db.execute("INSERT INTO account VALUES (3)");
     assert.equal(await committed(dialect), 3);
+
+    // The caller's own transaction is neither committed nor rolled back.
+    await db.transaction(async (tx) => {
+      await tx.execute(INSERT);
+      await assert.rejects(lock.transaction(db, dialect, () => {}), { name: "TypeError", message: /whose open transaction the call would end/ });
+      assert.deepEqual(await visible(dialect), []);
+    });
+    assert.equal(await committed(dialect), 1);
   }
 });
 
@@ -611,16 +853,74 @@ test("a mistake is refused before the lock is taken", async (t) => {
   await assert.rejects(client.multi([lock, client.mutex("z".repeat(513))]).transaction(db, "postgres", work), { name: "RangeError", message: /1 to 512 bytes/ });
 });
 
+test("a library that pawl does not know well enough is refused before the lock is taken", async (t) => {
+  const rival = await client.occupy("k");
+  t.after(() => rival.release());
+  const refused = (db: object, dialect: Dialect, message: RegExp) => assert.rejects(lock.transaction(db, dialect, () => {}), { name: "TypeError", message });
+  const without = (db: object, member: string) => new Proxy(db, { get: (target, name) => (name === member ? undefined : Reflect.get(target, name)) });
+
+  // None of these connects before its first statement.
+  for (const driver of [require("mysql"), require("mysql2")]) {
+    const cluster = driver.createPoolCluster();
+    for (const pool of [cluster, cluster.of("*")]) await refused(pool, "mysql", /create it with mysql2\/promise/);
+  }
+  const [traced, minified] = [require("mysql").createPool(mysql), require("mysql").createPool(mysql)];
+  traced.getConnection = (...args: unknown[]) => assert.fail(`getConnection was called with ${args}`);
+  minified.constructor = class a {};
+  for (const pool of [traced, minified]) await refused(pool, "mysql", /no pool of the package mysql/);
+
+  await refused(drizzleMysql({ query() {} } as never), "mysql", /only from drizzle-orm\/mysql2/);
+  await refused(drizzleMysql(admins.mysql), "postgres", /the database is MySQL/);
+  await refused(drizzlePostgres(admins.postgres as never), "mysql", /the database is PostgreSQL/);
+  await refused(without(drizzlePostgres(admins.postgres as never), "session"), "postgres", /this Drizzle, which lacks session.client/);
+  await refused(without(knex({ client: "pg" }), "client"), "postgres", /this Knex, which lacks client.dialect/);
+  await refused(without(new Sequelize(mysql), "Sequelize"), "mysql", /this Sequelize, which lacks Transaction.cleanup/);
+  await refused(new Kysely({ dialect: new PostgresDialect({ pool: admins.postgres as never }) }), "mysql", /the database is PostgreSQL/);
+  await refused({ createQueryRunner() {}, options: { type: "aurora-mysql" } }, "mysql", /only with the type mysql or mariadb/);
+
+  const prisma = { $queryRawUnsafe() {}, $connect() {}, $disconnect() {}, $extends() {} };
+  await refused(prisma, "postgres", /this Prisma, which lacks _activeProvider/);
+  await refused(without(prisma, "$extends"), "postgres", /an open transaction/);
+});
+
+// The oldest mysql2 has no PoolCluster with promises.
+if (!process.env.OLDEST) {
+  test("a PoolCluster with promises is a pool", async (t) => {
+    const cluster = mysqlPromises.createPoolCluster();
+    t.after(() => cluster.end());
+    cluster.add("primary", { uri: mysql });
+    await lock.transaction(cluster.of("primary"), "mysql", (tx) => tx.query(INSERT));
+    await lock.transaction(cluster, "mysql", (tx) => tx.query(NEXT));
+    assert.equal(await committed("mysql"), 2);
+  });
+}
+
+test("a work gets a new transaction after a slow fence, if its library limits the time of one", async (t) => {
+  // This is what pawl needs of Prisma. prisma7.mts has the real one.
+  let transactions = 0;
+  const db = {
+    _activeProvider: "postgresql", $connect() {}, $disconnect() {}, $extends() {},
+    $queryRawUnsafe: (sql: string) => admins.postgres.query(sql),
+    $transaction<T>(body: (tx: { $queryRawUnsafe: Send }) => Promise<T>): Promise<T> {
+      transactions++;
+      return drizzlePostgres(admins.postgres as never).transaction((tx) => body({ $queryRawUnsafe: (sql) => sleep(300).then(() => tx.execute(sql)) }));
+    },
+  };
+  const work = t.mock.fn((tx: { $queryRawUnsafe: Send }) => tx.$queryRawUnsafe(INSERT));
+  await lock.transaction(db, "postgres", work);
+  assert.deepEqual([transactions, work.mock.callCount(), await committed()], [2, 1, 1]);
+});
+
 interface Sqlite {
   exec(sql: string): void;
   prepare(sql: string): { run(): { changes: number } };
   close(): void;
 }
 
-for (const [library, open] of Object.entries<() => Sqlite>({
-  "node:sqlite": () => new (require("node:sqlite").DatabaseSync)(":memory:"),
-  "better-sqlite3": () => require("better-sqlite3")(sqlite),
-})) {
+const sqlites: Record<string, () => Sqlite> = { "node:sqlite": () => new (require("node:sqlite").DatabaseSync)(":memory:") };
+if (!process.env.OLDEST) sqlites["better-sqlite3"] = () => require("better-sqlite3")(sqlite); // An older one needs an install script.
+
+for (const [library, open] of Object.entries(sqlites)) {
   test(`${library} runs the transaction without an await`, async (t) => {
     const db = open();
     t.after(() => db.close());
