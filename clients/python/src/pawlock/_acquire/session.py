@@ -23,12 +23,13 @@ class Session:
         self.server = server
         self._reporter = reporter
         self._label = label
-        self._keeper = self._new_keeper()
+        self._use(Keeper(label))
 
     def keeper(self) -> Keeper:
         """Return the keeper of this process, because threads don't survive a fork."""
-        if self._keeper.pid != os.getpid():
-            self._keeper = self._new_keeper()
+        latest = self._keeper
+        if latest.pid != os.getpid():
+            self._use(latest.successor(self._label))
         return self._keeper
 
     def label(self) -> str:
@@ -46,8 +47,7 @@ class Session:
         """Return None, so that a claim waits as long as it was told. MemoryClient overrides this."""
         return None
 
-    def _new_keeper(self) -> Keeper:
-        keeper = Keeper(self._label)
+    def _use(self, keeper: Keeper) -> None:
         if self.server.watch:
             self.server.watch.report_through(keeper.warnings)
-        return keeper
+        self._keeper = keeper

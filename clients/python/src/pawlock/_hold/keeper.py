@@ -99,6 +99,12 @@ class Keeper:
         self.lobby = Lobby()  # guarded by lobby_mutex, which may be taken under a lease's mutex
         self.lobby_mutex = native.original("RLock")()
 
+        self._successors: dict[int, Keeper] = {}  # by process ID
+
+    def successor(self, label: str | None) -> "Keeper":
+        """Return the keeper of this forked process. Threads that ask concurrently get the same one."""
+        return self._successors.setdefault(os.getpid(), Keeper(label))
+
     def leave_lobby(self, visit: Visit) -> None:
         if os.getpid() != self.pid:  # One of the parent's threads may have held the mutex at the fork.
             return
