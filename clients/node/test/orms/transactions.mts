@@ -856,7 +856,8 @@ test("a mistake is refused before the lock is taken", async (t) => {
 test("a library that pawl does not know well enough is refused before the lock is taken", async (t) => {
   const rival = await client.occupy("k");
   t.after(() => rival.release());
-  const refused = (db: object, dialect: Dialect, message: RegExp) => assert.rejects(lock.transaction(db, dialect, () => {}), { name: "TypeError", message });
+  const impatient = client.mutex("k", { waitMs: 0 });
+  const refused = (db: object, dialect: Dialect, message: RegExp) => assert.rejects(impatient.transaction(db, dialect, () => {}), { name: "TypeError", message });
   const without = (db: object, member: string) => new Proxy(db, { get: (target, name) => (name === member ? undefined : Reflect.get(target, name)) });
 
   // None of these connects before its first statement.
