@@ -94,6 +94,9 @@ class _Block:
 
     def note_write(self, model: Any) -> None:
         self._written.add(model)
+        self.refuse_if_read_elsewhere(model)
+
+    def refuse_if_read_elsewhere(self, model: Any) -> None:
         if model in self._read_elsewhere:
             raise self.unclear_read(model, self._read_elsewhere[model])
 
@@ -166,6 +169,9 @@ class _Router:
         chosen = _fallback(hints)
         if chosen in blocks:
             blocks[chosen].note_write(model)
+        else:  # Django saves an object where it was read, which would be the replica.
+            for block in blocks.values():
+                block.refuse_if_read_elsewhere(model)
         return chosen
 
 

@@ -94,7 +94,11 @@ def _refuse_unfinished(session: Any, what: str) -> None:
 @contextmanager
 def _begin(db: Any, pool: Any, what: str) -> Iterator[Begun]:
     with _alone_on_connection(pool, what), ExitStack() as until_ended, db.begin() as target:
-        yield _Begun(target, target, what, until_ended)
+        begun = _Begun(target, target, what, until_ended)
+        try:
+            yield begun
+        finally:
+            begun.discard_work_after_refusal()
 
 
 @contextmanager
@@ -102,9 +106,11 @@ def _begin_in_session(session: Any, what: str) -> Iterator[Begun]:
     pool = session.get_bind().engine.pool
     with _alone_on_connection(pool, what), ExitStack() as until_ended, session.begin():
         session.expire_all()  # Its objects lack the previous holder's changes.
+        begun = _Begun(session, session, what, until_ended)
         try:
-            yield _Begun(session, session, what, until_ended)
+            yield begun
         except BaseException:
+            begun.discard_work_after_refusal()
             if not session.is_active:  # After a refused commit, its objects would keep their changes.
                 session.rollback()
             raise
@@ -173,6 +179,12 @@ class _Begun(Begun):
     def is_committed(self) -> bool:
         return self._is_committed()
 
+    def discard_work_after_refusal(self) -> None:
+        """Roll back what the block has sent directly to the driver since it caught a refused commit."""
+        if self._has_refused_commit and self._pooled.is_valid:
+            with suppress(Exception):  # The connection is then closed, and the block's error matters more.
+                self._roll_back_driver()
+
     def _check(self, canary: Canary) -> None:
         if self._has_refused_commit:  # The block has caught that error.
             raise self._early_commit()
@@ -200,6 +212,9 @@ class _Begun(Begun):
 
     def _discard_work(self) -> None:
         """Roll back now. After a failed commit, SQLAlchemy would return the open transaction to the pool."""
+        self._roll_back_driver()
+
+    def _roll_back_driver(self) -> None:
         try:
             self._pooled.rollback()
         except BaseException as error:
@@ -254,6 +269,7 @@ class _AsyncBegun(_Begun):
         self._may_commit = False
         if self._refusal:
             await self._refusal.wait()
+            await self.target.run_sync(lambda _: self.discard_work_after_refusal())
         elif self._is_lent:
             self._is_rolling_back = True
             await self.target.run_sync(self._roll_back)
