@@ -1,6 +1,7 @@
 // Closing a client tells its runs to stop. Each releases its own lock when its work returns.
 import { awaitingLeases } from "./callers/nesting.js";
-import type { Run, Server } from "./requests/server.js";
+import type { Keeper, Run } from "./hold/keeper.js";
+import type { Server } from "./requests/server.js";
 import { clearTimeout, setTimeout, testFakesTimers } from "./runtime/timers.js";
 
 const WAIT_FOR_RUNS = 5000;
@@ -8,17 +9,17 @@ const WAIT_FOR_RUNS = 5000;
 /** For each run, a promise that resolves if its work turns out to await close. */
 const closers = new WeakMap<Run, { found: Promise<void>; resolve: () => void }>();
 
-/** Closes server, and resolves once it has disconnected, or needs its connection only for runs that are still working. */
-export async function close(server: Server): Promise<void> {
-  const disconnected = server.close();
+/** Closes a client, and resolves once it has disconnected, or needs its connection only for runs that are still working. */
+export async function close(keeper: Keeper, server: Server): Promise<void> {
+  const disconnected = keeper.close(() => server.disconnect());
   disconnected.catch(() => undefined); // Nobody awaits it if a run outlasts this call.
 
-  const runs = server.runs.values();
+  const runs = keeper.runs.values();
   // Under fake timers, work may wait for a timer that the test fires only after the close.
   if (runs.length > 0 && !testFakesTimers()) await waitFor(runs);
 
-  await server.closing;
-  if (server.runs.values().length === 0) await disconnected;
+  await keeper.closing;
+  if (keeper.runs.values().length === 0) await disconnected;
 }
 
 async function waitFor(runs: Run[]): Promise<void> {

@@ -1,10 +1,12 @@
 import { UnavailableError } from "./errors.js";
+import type { Keeper } from "./hold/keeper.js";
 import type { RenewedLease } from "./hold/lease.js";
-import type { Server } from "./requests/server.js";
 import type { Lease, Lock } from "./types.js";
 
 /** Campaigns for lock, and calls work each time it wins. Returns once work finishes without losing the lock. */
-export async function lead<T>(server: Server, lock: Lock, work: (lease: Lease) => T | PromiseLike<T>, signal?: AbortSignal): Promise<T> {
+export async function lead<T>(
+  keeper: Keeper, lock: Lock, work: (lease: Lease) => T | PromiseLike<T>, signal?: AbortSignal,
+): Promise<T> {
   for (;;) {
     let won: RenewedLease | undefined;
     try {
@@ -16,7 +18,7 @@ export async function lead<T>(server: Server, lock: Lock, work: (lease: Lease) =
       // Retry only after a loss or an outage of the election's own lock. Rethrow errors of a lock that the work acquires.
       const isOwnFailure = won ? won.lossError() !== undefined : error instanceof UnavailableError;
       if (signal?.aborted || !isOwnFailure) throw error;
-      if (server.closing) continue; // The next campaign rejects instead of retrying.
+      if (keeper.closing) continue; // The next campaign rejects instead of retrying.
       process.emitWarning(`${(error as Error).message}. The candidate will retry`, "PawlWarning");
     }
   }

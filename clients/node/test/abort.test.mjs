@@ -48,7 +48,7 @@ test("a LockHeldError that ends a wait for a turn does not count as a response o
   const queue = new Queue(1);
   const signal = new Cancellation();
   queue.join();
-  const waiting = new Server(new MemoryStore()).inTurn(queue.join(), "acquire", "k", 120_000, assert.fail, signal);
+  const waiting = new Server(new MemoryStore(), () => {}).inTurn(queue.join(), "acquire", "k", 120_000, assert.fail, signal);
   signal.abort(new LockHeldError("another lock is held"));
   await assert.rejects(waiting, LockHeldError);
   assert.equal(queue.answers, 0);

@@ -1,7 +1,8 @@
 import { LockHeldError, OverrunError, type PawlError, UnavailableError, withHolder, withKey } from "../errors.js";
-import { RenewedLease, type Terms, usable } from "../hold/lease.js";
-import { closedError, type Server } from "../requests/server.js";
+import { type LeaseOptions, RenewedLease } from "../hold/lease.js";
+import { closedError } from "../requests/server.js";
 import { Attempts, IMMEDIATELY, type Retry } from "../rules/attempts.js";
+import { usable } from "../rules/term.js";
 import { onAbort } from "../runtime/abort.js";
 import { Cancellation } from "../runtime/cancellation.js";
 import { newId } from "../runtime/claim-id.js";
@@ -12,6 +13,7 @@ import { BlockedError, GoneError, OverdueError, responseOf } from "../store/prot
 import type { ClaimFields, Grant } from "../store/store.js";
 import type { Turn } from "../store/turns.js";
 import { OutageWarning } from "./outage-warning.js";
+import type { Session } from "./spec.js";
 
 // Until a private server has reached its store, a request gets this long, so that the server can diagnose a failure.
 const FIRST_TIMEOUT = 8000;
@@ -49,42 +51,45 @@ export class Claim {
   #warning?: OutageWarning;
 
   constructor(
-    private readonly server: Server,
+    private readonly session: Session,
     private readonly fields: ClaimFields,
-    private readonly terms: Terms,
+    private readonly leaseOptions: LeaseOptions,
     private readonly waiting: Waiting,
   ) {
     // A request waits up to #longPollMs for the lock in the server, and times out #timeoutMs later. Both scale with the TTL,
     // so that if a response is lost, the retry arrives before the claim expires in the store.
     this.#longPollMs = clamp(fields.ttl_ms / 3, 1000, 20_000);
     this.#timeoutMs = clamp(fields.ttl_ms / 3, 2000, 5000);
+
     this.#attempts = new Attempts({
       waitMs: waiting.waitMs,
       outageWaitMs: waiting.outageWaitMs ?? 0,
       ttlMs: fields.ttl_ms,
       once: fields.every_ms !== undefined,
-      private: server.private,
-      retryMs: server.retryMs,
+      private: session.server.private,
+      retryMs: session.server.retryMs,
     });
   }
 
   /** Waits for the lease. It rejects if any of the signals aborts, or the client is closed. */
   async acquire(signals: readonly AbortSignal[]): Promise<RenewedLease> {
+    const { keeper } = this.session;
     for (const signal of signals) signal.throwIfAborted();
-    if (this.server.closing) throw closedError("acquire", this.fields.key);
+    if (keeper.closing) throw closedError("acquire", this.fields.key);
 
     const ended = new Cancellation();
-    const abort = (): void => ended.abort(signals.find(({ aborted }) => aborted)?.reason);
     // Timed waiters have their own local queue. Any signal counts, because it may be AbortSignal.timeout.
     const timed = this.waiting.waitMs < Infinity || signals.length > 0;
     const lease = this.#acquireOrWithdraw(timed, ended);
 
+    const abort = (): void => ended.abort(signals.find(({ aborted }) => aborted)?.reason);
     const close = (): Promise<unknown> => {
       ended.abort(closedError("acquire", this.fields.key));
       return lease;
     };
     const undos = signals.map((signal) => onAbort(signal, abort));
-    undos.push(this.server.waits.add(close));
+    undos.push(keeper.waits.add(close));
+
     try {
       return await lease;
     } catch (error) {
@@ -97,13 +102,15 @@ export class Claim {
   async #acquireOrWithdraw(timed: boolean, signal: Cancellation): Promise<RenewedLease> {
     const { key, slots = 1, shared } = this.fields;
     const mostHolders = shared ? Infinity : slots;
-    // A try-lock skips the local queue.
-    const turn = this.waiting.waitMs > 0 ? this.server.queues.joinKey(key, mostHolders, timed) : undefined;
+    const mayWait = this.waiting.waitMs > 0; // A try-lock skips the local queue.
+    const turn = mayWait ? this.session.server.queues.joinKey(key, mostHolders, timed) : undefined;
 
     try {
       // If the wait expires in the local queue, try once anyway: only the store knows whether the key is held.
       if (turn && !turn.came) await this.#awaitTurn(turn, signal);
-      return await this.#retryUntilGranted(turn?.queue.outage ?? new Outage(), signal);
+
+      const outage = turn?.queue.outage ?? new Outage();
+      return await this.#retryUntilGranted(outage, signal);
     } catch (error) {
       // A request that was aborted, or got no response, may have left the claim in the store.
       const { hasSent } = this.#attempts;
@@ -126,12 +133,14 @@ export class Claim {
   #explainOverdue({ holder, ageMs }: OverdueError): PawlError {
     const what = `acquire ${JSON.stringify(this.fields.key)}`;
     const who = holder?.label || "another client";
-    const { maxHoldMs } = this.terms;
+    const { maxHoldMs } = this.leaseOptions;
     if (ageMs < maxHoldMs && maxHoldMs < Infinity) { // The caller allows runs to take that long.
-      return withHolder(new LockHeldError(`${what}: held by ${who}. The job has already started, and may still be running`), holder);
+      const message = `${what}: held by ${who}. The job has already started, and may still be running`;
+      return withHolder(new LockHeldError(message), holder);
     }
 
-    const why = `the run that ${who} started ${Math.round(ageMs / 1000)} s ago has not finished, and its period is over, so this run is skipped`;
+    const run = `the run that ${who} started ${Math.round(ageMs / 1000)} s ago`;
+    const why = `${run} has not finished, and its period is over, so this run is skipped`;
     const advice = "Stop that run if it hangs. If runs may take that long, set maxHoldMs above the longest one";
     return withHolder(new OverrunError(`${what}: ${why}. ${advice}`), holder);
   }
@@ -154,8 +163,10 @@ export class Claim {
   async #retryUntilGranted(outage: Outage, signal: Cancellation): Promise<RenewedLease> {
     // Reuse the failures of earlier waiters. Otherwise each queued waiter would retry a wrong address for five seconds, one
     // after another.
-    if (outage.isOngoing && this.#attempts.isAddressWrong(this.#now(), this.server.contact.reached, outage.failures())) {
-      throw new UnavailableError(outage.message);
+    if (outage.isOngoing) {
+      const { reached } = this.session.server.contact;
+      const isAddressWrong = this.#attempts.isAddressWrong(this.#now(), reached, outage.failures());
+      if (isAddressWrong) throw new UnavailableError(outage.message);
     }
 
     for (;;) {
@@ -166,9 +177,14 @@ export class Claim {
         return lease;
       } catch (error) {
         signal.throwIfAborted(); // Its reason may be another lock's error, which must not be mistaken for the store's response.
-        const retry = this.waiting.isProbe ? undefined : this.#follow(error as Error, outage);
+        if (this.waiting.isProbe) throw error;
+
+        const retry = this.#follow(error as Error, outage);
         if (!retry) throw error;
-        if (retry !== IMMEDIATELY) await sleep(Math.min(jitter(retry.backoffMs), retry.limitMs), { signal });
+        if (retry === IMMEDIATELY) continue;
+
+        const pauseMs = Math.min(jitter(retry.backoffMs), retry.limitMs);
+        await sleep(pauseMs, { signal });
       }
     }
   }
@@ -176,7 +192,7 @@ export class Claim {
   /** Records the error of an attempt, and returns the retry that follows it, if any. */
   #follow(error: Error, outage: Outage): Retry | undefined {
     const { beganAt, lastWaitMs } = this.#attempts;
-    const { reached } = this.server.contact;
+    const { reached } = this.session.server.contact;
     if (error instanceof UnavailableError) outage.noteFailure(error.message, () => this.#now() - beganAt, reached);
     if (error instanceof LockHeldError) { // The store has responded, so any outage is over.
       outage.end();
@@ -186,7 +202,7 @@ export class Claim {
     const now = this.#now();
     const retry = this.#attempts.after(responseOf(error), now, reached, outage.failures());
     if (retry?.isOutage) {
-      this.#warning ??= new OutageWarning(this.server);
+      this.#warning ??= new OutageWarning(this.session.server);
       this.#warning.noteFailure(error, beganAt, lastWaitMs, now);
     }
     return retry;
@@ -198,16 +214,19 @@ export class Claim {
    * can't starve other keys.
    */
   async #attemptInTurn(signal: Cancellation): Promise<RenewedLease> {
-    const { longWaits, shortWaits, tries } = this.server.queues;
-    const { reached } = this.server.contact;
+    const { server } = this.session;
+    const { longWaits, shortWaits, tries } = server.queues;
+    const { reached } = server.contact;
     const mayWaitMs = this.#attempts.mayWait(reached);
-    const timeoutMs = this.server.private && !reached ? FIRST_TIMEOUT : this.#timeoutMs;
+    const isFirstContact = server.private && !reached;
+    const timeoutMs = isFirstContact ? FIRST_TIMEOUT : this.#timeoutMs;
 
     let turn: Turn | undefined;
     try {
       if (mayWaitMs > 0 && !longWaits.full) {
         turn = longWaits.join();
-        return await this.#attempt(Math.ceil(Math.min(mayWaitMs, this.#longPollMs)), timeoutMs, signal);
+        const pollMs = Math.ceil(Math.min(mayWaitMs, this.#longPollMs));
+        return await this.#attempt(pollMs, timeoutMs, signal);
       }
 
       // Once the limit on long polls is reached, a claim polls with SHORT_WAIT. Its first request skips this queue and is
@@ -222,7 +241,8 @@ export class Claim {
     }
 
     const send = (): Promise<RenewedLease> => this.#attempt(0, timeoutMs, signal);
-    return await this.server.inTurn(tries.join(1, this.waiting.urgent), "acquire", this.fields.key, timeoutMs, send, signal);
+    const tryTurn = tries.join(1, this.waiting.urgent);
+    return await server.inTurn(tryTurn, "acquire", this.fields.key, timeoutMs, send, signal);
   }
 
   /** Sends one request, and returns the lease if the grant arrives in time. */
@@ -235,12 +255,13 @@ export class Claim {
 
     try {
       const body = { id: this.#id, wait_ms: wait, late_ms, ...this.fields };
-      const grant = await this.server.post("acquire", key, body, wait + timeoutMs, signal);
+      const grant = await this.session.server.post("acquire", key, body, wait + timeoutMs, signal);
       signal.throwIfAborted();
 
       // Accept the grant only if more than a third of its time is left, so that it can still be renewed.
       const acceptUntil = grant.waited_ms + (usable(grant.left_ms) * 2) / 3;
-      if (sinceSent() < acceptUntil) return new RenewedLease(this.server, key, grant, sinceSent, this.terms);
+      if (sinceSent() < acceptUntil) return new RenewedLease(this.session, key, grant, sinceSent, this.leaseOptions);
+
       await this.#releaseLateGrant(grant);
     } catch (error) {
       // A GoneError means that the claim has already ended in the store, which counts as a late grant too.
@@ -254,7 +275,7 @@ export class Claim {
 
   async #withdraw(timeoutMs: number): Promise<void> {
     const body = { ...this.fields, id: this.#id };
-    await this.server.post("withdraw", body.key, body, timeoutMs).catch(() => undefined);
+    await this.session.server.post("withdraw", body.key, body, timeoutMs).catch(() => undefined);
   }
 
   /**
@@ -270,6 +291,7 @@ export class Claim {
   }
 
   async #releaseLateGrant({ handle }: Grant): Promise<void> {
-    await this.server.post("release", this.fields.key, { handle, retry: true }, this.#timeoutMs).catch(() => undefined);
+    const body = { handle, retry: true };
+    await this.session.server.post("release", this.fields.key, body, this.#timeoutMs).catch(() => undefined);
   }
 }

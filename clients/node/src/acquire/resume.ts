@@ -1,9 +1,10 @@
 import { LockLostError, PawlError, UnavailableError } from "../errors.js";
-import { RenewedLease, usable } from "../hold/lease.js";
+import { RenewedLease } from "../hold/lease.js";
 import { ResumeLock } from "../hold/resume-lock.js";
-import { closedError, LOOKUP_TIMEOUT, retry, type Server } from "../requests/server.js";
+import { closedError, LOOKUP_TIMEOUT, retry } from "../requests/server.js";
 import { LONGEST_PAUSE } from "../rules/attempts.js";
 import { type ParsedHandle, parseHandle } from "../rules/handle.js";
+import { usable } from "../rules/term.js";
 import { onAbort } from "../runtime/abort.js";
 import { Cancellation } from "../runtime/cancellation.js";
 import { stopwatch } from "../runtime/clock.js";
@@ -19,9 +20,12 @@ const PAUSE_POLL = 500;
  * Acquires a handle's resume lock, renews its lock, and returns a lease on it. A failure never releases the lock. The
  * signals of settings end the call, but not the lease.
  */
-export function resume({ server, label, reporter }: Session, handle: string, settings: Settings): Promise<RenewedLease> {
-  const resumption = new Resumption(server, handle, label, settings);
-  return reporter ? reporter.acquire(resumption.key, () => resumption.run(), 0, settings.signals) : resumption.run();
+export function resume(session: Session, handle: string, settings: Settings): Promise<RenewedLease> {
+  const { reporter } = session;
+  const resumption = new Resumption(session, handle, settings);
+  if (!reporter) return resumption.run();
+
+  return reporter.acquire(resumption.key, () => resumption.run(), 0, settings.signals);
 }
 
 /** One call of resume. */
@@ -31,23 +35,25 @@ class Resumption {
   readonly #resumeLock: ResumeLock;
   readonly #ended = new Cancellation();
 
-  constructor(private readonly server: Server, private readonly handle: string, label: string, private readonly settings: Settings) {
+  constructor(private readonly session: Session, private readonly handle: string, private readonly settings: Settings) {
     this.#parsed = parseHandle(handle);
     this.key = this.#parsed.key;
-    this.#resumeLock = new ResumeLock(server, this.#parsed, label);
+    this.#resumeLock = new ResumeLock(session.server, this.#parsed, session.label);
   }
 
   /** Rejects if any of the signals aborts, or the client is closed. */
   async run(): Promise<RenewedLease> {
     const { signals } = this.settings;
     for (const signal of signals) signal.throwIfAborted();
-    if (this.server.closing) throw closedError("resume", this.key);
+    if (this.session.keeper.closing) throw closedError("resume", this.key);
 
     const lease = this.#outwaitPause().catch(async (error: unknown) => {
       await this.#resumeLock.release();
       this.#ended.throwIfAborted();
+
       const failure = error instanceof GoneError ? this.#lostError(error) : error;
-      throw failure instanceof PawlError ? Object.assign(failure, { key: this.key }) : failure; // It may have had the resume lock's.
+      if (failure instanceof PawlError) Object.assign(failure, { key: this.key }); // It may have had the resume lock's.
+      throw failure;
     });
 
     const close = (): Promise<unknown> => {
@@ -55,7 +61,8 @@ class Resumption {
       return lease;
     };
     const undos = signals.map((signal) => onAbort(signal, () => this.#ended.abort(signal.reason)));
-    undos.push(this.server.waits.add(close));
+    undos.push(this.session.keeper.waits.add(close));
+
     try {
       return await lease;
     } finally {
@@ -72,7 +79,7 @@ class Resumption {
   /** A pause of Redis refuses the resume lock like any new lock, although the lock itself may have survived. */
   async #outwaitPause(): Promise<RenewedLease> {
     const elapsed = stopwatch();
-    const warning = new OutageWarning(this.server);
+    const warning = new OutageWarning(this.session.server);
     for (;;) {
       const began = elapsed();
       const outcome = await retry(() => this.#attemptInTurn());
@@ -87,9 +94,10 @@ class Resumption {
 
   /** Returns the lease, or the error of a pause. */
   async #attemptInTurn(): Promise<RenewedLease | UnavailableError> {
+    const { server } = this.session;
     try {
-      const turn = this.server.queues.lookups.join();
-      return await this.server.inTurn(turn, "resume", this.key, LOOKUP_TIMEOUT, () => this.#attempt(), this.#ended);
+      const turn = server.queues.lookups.join();
+      return await server.inTurn(turn, "resume", this.key, LOOKUP_TIMEOUT, () => this.#attempt(), this.#ended);
     } catch (error) {
       if (error instanceof UnavailableError && defaultPause(error) !== undefined) return error;
       throw error;
@@ -101,15 +109,19 @@ class Resumption {
     await this.#resumeLock.acquire(LOOKUP_TIMEOUT, this.#ended);
 
     const sinceSent = stopwatch();
-    const { left_ms, renew_within_ms } = await this.#resumeLock.renewBefore({ handle: this.handle }, LOOKUP_TIMEOUT, this.#ended);
+    const body = { handle: this.handle };
+    const { left_ms, renew_within_ms } = await this.#resumeLock.renewBefore(body, LOOKUP_TIMEOUT, this.#ended);
     this.#ended.throwIfAborted();
+
     const isTooLate = sinceSent() >= (usable(left_ms) * 2) / 3;
-    if (isTooLate) throw new UnavailableError(`resume ${JSON.stringify(this.key)}: the response arrived too late. Try again`);
+    if (isTooLate) {
+      throw new UnavailableError(`resume ${JSON.stringify(this.key)}: the response arrived too late. Try again`);
+    }
 
     const { token, shared, once } = this.#parsed;
     const { maxHoldMs, autoRenew } = this.settings;
     const grant = { token, left_ms, renew_within_ms, waited_ms: 0, handle: this.handle.trim() };
-    const terms = { maxHoldMs, autoRenew, shared, once, label: "", resumeLock: this.#resumeLock };
-    return new RenewedLease(this.server, this.key, grant, sinceSent, terms);
+    const leaseOptions = { maxHoldMs, autoRenew, shared, once, label: "", resumeLock: this.#resumeLock };
+    return new RenewedLease(this.session, this.key, grant, sinceSent, leaseOptions);
   }
 }

@@ -1,36 +1,33 @@
-import { LockLostError, UnavailableError, withKey } from "../errors.js";
+import { LockLostError, withKey } from "../errors.js";
 import type { Reporter } from "../observe/reporter.js";
 import { LOOKUP_TIMEOUT, type Server } from "../requests/server.js";
 import { parseHandle } from "../rules/handle.js";
+import { Pace } from "../rules/pace.js";
+import { wasLostBeforeRelease } from "../rules/release.js";
+import { Term } from "../rules/term.js";
 import { abortOverridden, lazySignal, override, type SignalName, signalOf } from "../runtime/abort.js";
 import { Cancellation } from "../runtime/cancellation.js";
 import { clamp, jitter, stopwatch, type Stopwatch } from "../runtime/clock.js";
 import type { Remove } from "../runtime/list.js";
-import { clearTimeout, nextTurn, setTimeout, sleep } from "../runtime/timers.js";
+import { clearTimeout, nextTurn, setTimeout } from "../runtime/timers.js";
 import { Guard } from "../sql/fence.js";
-import { GoneError, mayHaveArrived } from "../store/protocol.js";
+import { GoneError } from "../store/protocol.js";
 import type { Answers, Grant, Handle, Requests } from "../store/store.js";
 import type { Dialect, Holder, Lease, Notice, Transaction } from "../types.js";
+import type { Keeper } from "./keeper.js";
+import { type FailedRelease, Release } from "./release.js";
 import type { ResumeLock } from "./resume-lock.js";
 
 const TICK = 500; // Timers stop during system suspend, so a lease checks the clock at least this often.
-const RELEASE_FOR = 15_000;
-const RELEASE_TIMEOUT = 5000;
-const LOST_RELEASE_TIMEOUT = 1000;
-const RESEND_ON_CLOSE_FOR = 500;
-const RESEND_ON_CLOSE_PAUSE = 50;
-const RENEW_TIMEOUT = 60_000;
 
-/**
- * Returns the time until the lease counts as lost. That is a little less than leftMs, so that the work can stop before the
- * lock expires in the store.
- */
-export function usable(leftMs: number): number {
-  return leftMs - Math.min(leftMs / 10, 1000);
+/** The parts of its client that a lease uses. */
+interface Owner {
+  readonly server: Server;
+  readonly keeper: Keeper;
 }
 
 /** What is fixed for one lease. */
-export interface Terms {
+export interface LeaseOptions {
   readonly maxHoldMs: number;
   readonly autoRenew: boolean;
   readonly shared: boolean;
@@ -50,33 +47,29 @@ export interface Terms {
 const LAZY_SIGNAL = lazySignal("signal");
 const LAZY_NOTICE_SIGNAL = lazySignal("noticeSignal");
 
-/** A granted lock: its deadline, its renewals and its release. */
+/**
+ * A granted lock. Its Term decides when it is lost, and its Pace when it is renewed. This class reads the clock, sets the
+ * timer, sends the renewals, starts the Release, and tells the holder and the observer.
+ */
 export class RenewedLease implements Lease {
   readonly token: bigint;
   declare readonly signal: AbortSignal;
   declare readonly noticeSignal: AbortSignal;
   notice?: Notice;
+
   readonly #server: Server;
+  readonly #keeper: Keeper;
   readonly #handle: Handle;
-  /** Sets the pace of renewals: how long the grant was valid for, or less if the store asks for that. */
-  readonly #usableMs: number;
-  readonly #terms: Terms;
-  readonly #renewalCancellation = new Cancellation();
+  readonly #options: LeaseOptions;
   readonly #registrations: Remove[];
   readonly #leaveRuns?: Remove;
 
-  // The deadlines, which are readings of #now.
+  // The deadlines and the renewals. All times are readings of #now.
   readonly #now: Stopwatch;
-  readonly #maxHoldEnd: number;
-  #expiry: number;
-  #renewalDue: number;
+  readonly #term: Term;
+  readonly #pace: Pace;
+  readonly #renewalCancellation = new Cancellation();
   #timer?: NodeJS.Timeout;
-  #renewalFailure?: string; // the error of the last renewal, if it failed
-
-  // The loss.
-  #lossError?: LockLostError;
-  #lossReason = "";
-  #lossListeners?: (() => void)[];
 
   // The release.
   #released?: Promise<void>; // set when the release begins, or the lease is detached
@@ -86,6 +79,7 @@ export class RenewedLease implements Lease {
   #provisional: boolean;
 
   // These are created on first use, because most leases never need them.
+  #lossListeners?: (() => void)[];
   #lazyNoticeController?: AbortController;
   #lazyLossController?: AbortController;
   #lazyEnded?: Promise<void>;
@@ -98,23 +92,25 @@ export class RenewedLease implements Lease {
    * sinceSent is the clock for all of this lease's deadlines. It must have been started before sending the acquire request
    * that was granted.
    */
-  constructor(server: Server, readonly key: string, grant: Grant, sinceSent: Stopwatch, terms: Terms) {
+  constructor(owner: Owner, readonly key: string, grant: Grant, sinceSent: Stopwatch, options: LeaseOptions) {
+    const { server, keeper } = owner;
     this.token = grant.token;
     this.#server = server;
+    this.#keeper = keeper;
     this.#handle = grant.handle;
-    this.#usableMs = Math.min(usable(grant.left_ms), 3 * (grant.renew_within_ms ?? Infinity));
-    this.#now = sinceSent;
-    this.#terms = terms;
-    this.#provisional = terms.provisional ?? false;
+    this.#options = options;
+    this.#provisional = options.provisional ?? false;
 
-    this.#maxHoldEnd = grant.waited_ms + terms.maxHoldMs;
-    this.#expiry = grant.waited_ms + usable(grant.left_ms);
-    this.#renewalDue = grant.waited_ms + this.#usableMs / 3;
+    this.#now = sinceSent;
+    this.#term = new Term(grant.waited_ms, grant.left_ms, options.maxHoldMs);
+    this.#pace = new Pace(grant.waited_ms, grant, options.autoRenew, jitter);
 
     Object.defineProperty(this, "signal", LAZY_SIGNAL);
     Object.defineProperty(this, "noticeSignal", LAZY_NOTICE_SIGNAL);
-    this.#registrations = [server.onClose.add(this.#onClientClose), server.leases.add(this)];
-    if (terms.inRun) this.#leaveRuns = server.runs.add(this);
+
+    this.#registrations = [keeper.onClose.add(this.#onClientClose), keeper.leases.add(this)];
+    if (options.inRun) this.#leaveRuns = keeper.runs.add(this);
+
     this.#renewOrExpire();
   }
 
@@ -131,7 +127,7 @@ export class RenewedLease implements Lease {
     const loss = this.lossError();
     if (loss || !this.#released) return loss;
 
-    this.#releasedError ??= withKey(new LockLostError(`lock ${JSON.stringify(this.key)} was released: acquire it again`), this.key);
+    this.#releasedError ??= this.#newLostError(`lock ${JSON.stringify(this.key)} was released: acquire it again`);
     return this.#releasedError;
   }
 
@@ -142,21 +138,23 @@ export class RenewedLease implements Lease {
 
   /** Calls listener when the lock is lost later. Unlike a listener on `signal`, this creates no AbortSignal. */
   onLoss(listener: () => void): void {
-    (this.#lossListeners ??= []).push(listener);
+    this.#lossListeners ??= [];
+    this.#lossListeners.push(listener);
   }
 
   /** Resolves when the lease has been released or detached. */
   ended(): Promise<void> {
-    return this.#released ?? (this.#lazyEnded ??= new Promise((resolve) => (this.#resolveEnded = resolve)));
+    if (this.#released) return this.#released;
+
+    this.#lazyEnded ??= new Promise((resolve) => (this.#resolveEnded = resolve));
+    return this.#lazyEnded;
   }
 
   readonly renew = async (): Promise<void> => {
     this.check();
     await noticeClosedConnections();
 
-    // Allow most of the lease's remaining time, because even a slow response extends the lease. Leave the rest for a retry.
-    const left = this.#expiry - this.#now();
-    const timeout = clamp((left * 4) / 5, this.#usableMs / 6, RENEW_TIMEOUT);
+    const timeout = this.#pace.manualTimeout(this.#term.expiry - this.#now());
     const send = async (): Promise<void> => {
       this.check(); // The lease may have ended while this renewal was queued behind others.
       const failure = await this.tryRenew(timeout);
@@ -171,11 +169,13 @@ export class RenewedLease implements Lease {
   };
 
   readonly allowRetry = (): void => {
-    const hasCounted = this.#terms.once && this.#released && !this.#retryAllowed;
+    const hasCounted = this.#options.once && this.#released && !this.#retryAllowed;
     // Closing the client can release a lease while its work still runs, which is not the holder's mistake.
     if (hasCounted && !this.#releasedByClose) {
-      throw new Error(`allowRetry came after the release, so this run of ${JSON.stringify(this.key)} counts for its period: call it inside run`);
+      const consequence = `this run of ${JSON.stringify(this.key)} counts for its period`;
+      throw new Error(`allowRetry came after the release, so ${consequence}: call it inside run`);
     }
+
     this.#retryAllowed = true;
   };
 
@@ -186,8 +186,10 @@ export class RenewedLease implements Lease {
 
   readonly release = async (): Promise<void> => {
     this.#detectLoss(); // Do this first, because a lease no longer expires once its release has begun.
+
     this.#released ??= this.#sendRelease().finally(() => this.#end());
     this.#resolveEnded?.(this.#released);
+
     await this.#released;
     this.#throwIfLost();
   };
@@ -199,7 +201,7 @@ export class RenewedLease implements Lease {
   readonly detach = async (): Promise<string> => {
     this.check();
 
-    const timeout = Math.min(this.#usableMs / 3, LOOKUP_TIMEOUT);
+    const timeout = Math.min(this.#pace.intervalMs, LOOKUP_TIMEOUT);
     await this.#server.inTurn(this.#server.queues.lookups.join(), "detach", this.key, timeout, async () => {
       const failure = await this.tryRenew(timeout, true);
       this.check();
@@ -217,15 +219,16 @@ export class RenewedLease implements Lease {
   };
 
   readonly fence = (transaction: Transaction, dialect: Dialect, resource = this.key): Promise<void> =>
-    new Guard(dialect, resource, { key: this.key, token: this.token, shared: this.#terms.shared }).run(transaction);
+    new Guard(dialect, resource, { key: this.key, token: this.token, shared: this.#options.shared }).run(transaction);
 
   /** Describes this holder, or returns undefined if the lease has ended or belongs to another store. */
   holdIn(storeIdentity: unknown): { shared: boolean; holder: Holder } | undefined {
     if (storeIdentity !== this.#server.storeIdentity) return undefined;
     if (this.#detectLoss() || this.#released) return undefined;
 
-    const { shared, label } = this.#terms;
-    return { shared, holder: { label, token: this.token, leftMs: Math.floor(this.#expiry - this.#now()) } };
+    const { shared, label } = this.#options;
+    const leftMs = Math.floor(this.#term.expiry - this.#now());
+    return { shared, holder: { label, token: this.token, leftMs } };
   }
 
   /** Reports the grant and all later events. */
@@ -237,19 +240,20 @@ export class RenewedLease implements Lease {
   }
 
   #reportLoss(): void {
-    if (this.#lossError) this.#reporter?.report("lost", this, this.#lossReason, this.#lossError);
+    const { lossReason, lossError } = this.#term;
+    if (lossError) this.#reporter?.report("lost", this, lossReason, lossError);
   }
 
   #reportRelease(failure?: Error): void {
-    if (!this.#lossError) this.#reporter?.report("released", this, this.#now() - this.#acquiredAt, failure);
+    if (!this.#term.lossError) this.#reporter?.report("released", this, this.#now() - this.#acquiredAt, failure);
   }
 
   #reportRenewal(sent: number, previousExpiry: number, failure?: Error): void {
     if (!this.#reporter) return;
-    if (this.#lossError || this.#released) return; // No renewal is reported after the end of the lease.
+    if (this.#term.lossError || this.#released) return; // No renewal is reported after the end of the lease.
 
     const now = this.#now();
-    if (failure) this.#reporter.report("renewFailed", this, Math.max(this.#expiry - now, 0), failure);
+    if (failure) this.#reporter.report("renewFailed", this, Math.max(this.#term.expiry - now, 0), failure);
     else this.#reporter.report("renewed", this, now - sent, Math.max(previousExpiry - now, 0));
   }
 
@@ -258,7 +262,8 @@ export class RenewedLease implements Lease {
 
     this.#lazyLossController = new AbortController();
     // The expiry timer can't fire while the caller's code blocks the event loop, so the signal checks the deadline itself.
-    // After a release it only looks aborted: a listener would break finished work, such as a response that is still being read.
+    // After a release it only looks aborted: a listener would break finished work, such as a response that is still being
+    // read.
     override(this.#lazyLossController.signal, () => this.endError());
     return this.#lazyLossController;
   }
@@ -278,9 +283,9 @@ export class RenewedLease implements Lease {
 
   readonly #onClientClose = async (): Promise<void> => {
     if (!this.#released) {
-      this.#releasedByClose = !this.#terms.inRun;
+      this.#releasedByClose = !this.#options.inRun;
       this.#markLost("closed", `lock ${JSON.stringify(this.key)} is lost, because its client was closed`);
-      if (this.#terms.inRun) return; // The work is told to stop, and keeps the lock until it does.
+      if (this.#options.inRun) return; // The work is told to stop, and keeps the lock until it does.
     }
     await this.release();
   };
@@ -290,94 +295,60 @@ export class RenewedLease implements Lease {
     this.#renewalCancellation.abort();
 
     const retry = this.#retryAllowed || this.#provisional;
-    const body = { handle: this.#handle, retry, resumed: this.#terms.resumeLock !== undefined };
+    const resumed = this.#options.resumeLock !== undefined;
+    const body = { handle: this.#handle, retry, resumed };
+    const release = new Release(this.#server, this.key, body, this.#pace.intervalMs);
+
     // Release even a lost lease. The store may have applied a renewal whose response did not arrive in time, and would
     // then keep the key locked.
-    return this.#lossError ? this.#releaseLostLease(body) : this.#releaseValidLease(body);
+    return this.#term.lossError ? this.#releaseLostLease(release) : this.#releaseValidLease(release);
   }
 
   /** Retries during an outage, and marks the lease as lost if the store shows that it was. */
-  async #releaseValidLease(body: Requests["release"]): Promise<void> {
+  async #releaseValidLease(release: Release): Promise<void> {
     const elapsed = stopwatch();
     // Avoid sending the release on a connection that the server has closed, where it would fail with an unknown outcome. If
     // the retry then found the lock gone, the client would assume that the first request had released it, and would not
     // report a lock that was really lost.
     await noticeClosedConnections();
 
-    let earlierMayHaveArrived = false;
     let failure: Error | undefined;
-    for (;;) {
-      try {
-        await this.#server.post("release", this.key, body, clamp(this.#usableMs / 3, 1000, RELEASE_TIMEOUT));
-      } catch (error) {
-        const stillValid = this.#now() < this.#expiry;
-        const retryTimeLeft = (this.#server.retryMs ?? RELEASE_FOR) - elapsed();
-        if (error instanceof UnavailableError && stillValid && retryTimeLeft > 0) {
-          earlierMayHaveArrived ||= mayHaveArrived(error);
-          await sleep(Math.min(jitter(400), retryTimeLeft));
-          continue;
-        }
-
-        if (error instanceof GoneError) {
-          // The store no longer has the claim, although the lease was valid when the release began.
-          const mayBeHarmless =
-            earlierMayHaveArrived || // An earlier request of this loop may have removed the claim.
-            error.repeated || // The server has received this release before.
-            !stillValid; // The claim may have expired during the release, when the work was already over.
-          const wasForced = error.reason === "forced"; // None of those explains a forced release.
-          if (wasForced || !mayBeHarmless) this.#markLost(error.reason, error.message);
-        } else {
-          failure = error as Error;
-          this.#warnOfFailedRelease(failure);
-        }
-      }
-
-      if (!failure && this.#terms.resumeLock) await this.#releaseResumeLock();
-      this.#reportRelease(failure);
-      return;
+    try {
+      await release.send();
+    } catch (error) {
+      const failed = await release.retry(error, elapsed, () => this.#now() < this.#term.expiry);
+      if (failed) failure = this.#noteFailedRelease(release, failed);
     }
+
+    if (!failure && this.#options.resumeLock) await this.#releaseResumeLock();
+    this.#reportRelease(failure);
   }
 
-  async #releaseLostLease(body: Requests["release"]): Promise<void> {
-    // #markLost has removed this lease's onClose callback. Add it again, so that closing the client waits for this release.
-    this.#registrations.push(this.#server.onClose.add(this.#onClientClose));
-    if (this.#server.withdrawing) await this.#server.withdrawing;
+  /** Returns the error if the store may still have the claim. */
+  #noteFailedRelease(release: Release, failed: FailedRelease): Error | undefined {
+    const { error } = failed;
+    if (error instanceof GoneError) {
+      if (wasLostBeforeRelease(error, failed)) this.#markLost(error.reason, error.message);
+      return undefined;
+    }
 
-    const isGone = this.#lossReason === "closed"
-      ? await this.#releaseOnClose(body)
-      : await this.#server.post("release", this.key, body, LOST_RELEASE_TIMEOUT).then(() => true, (error) => error instanceof GoneError);
+    release.warnOfFailure(error as Error);
+    return error as Error;
+  }
+
+  async #releaseLostLease(release: Release): Promise<void> {
+    // #markLost has removed this lease's onClose callback. Add it again, so that closing the client waits for this release.
+    this.#registrations.push(this.#keeper.onClose.add(this.#onClientClose));
+    if (this.#keeper.withdrawing) await this.#keeper.withdrawing;
+
+    const wasClosed = this.#term.lossReason === "closed";
+    const isGone = wasClosed ? await release.sendOnClose() : await release.sendAfterLoss();
     if (isGone) await this.#releaseResumeLock();
   }
 
   /** Lets another process resume the handle. Call it only when no release is in flight. */
   async #releaseResumeLock(): Promise<void> {
-    await this.#terms.resumeLock?.release();
-  }
-
-  /** Releases a lock that was still held when its client was closed, or warns that it stays locked, and returns false. */
-  async #releaseOnClose(body: Requests["release"]): Promise<boolean> {
-    const resendFor = Math.min(this.#server.retryMs ?? RESEND_ON_CLOSE_FOR, RESEND_ON_CLOSE_FOR);
-    for (const elapsed = stopwatch(); ; await sleep(RESEND_ON_CLOSE_PAUSE)) {
-      try {
-        await this.#server.post("release", this.key, body, LOST_RELEASE_TIMEOUT);
-        return true;
-      } catch (error) {
-        if (error instanceof GoneError) return true; // The store no longer has the claim, so there is nothing to release.
-
-        // systemd sends SIGTERM to the private server too. Once that has exited, the next request starts another.
-        const serverMayBeStopping = this.#server.isChildProcess && error instanceof UnavailableError;
-        if (serverMayBeStopping && elapsed() < resendFor) continue;
-
-        this.#warnOfFailedRelease(error as Error);
-        return false;
-      }
-    }
-  }
-
-  #warnOfFailedRelease({ message }: Error): void {
-    const key = JSON.stringify(this.key);
-    const what = message.includes(key) ? message : `release ${key}: ${message}`; // A stopping server's error omits the key.
-    process.emitWarning(`${what}. The lock will expire after its TTL`, "PawlWarning");
+    await this.#options.resumeLock?.release();
   }
 
   /** Marks the lease as lost if its deadline has passed, or else starts a renewal if one is due. */
@@ -386,51 +357,47 @@ export class RenewedLease implements Lease {
     if (this.#detectLoss() || this.#released) return;
 
     const now = this.#now();
-    if (!this.#terms.autoRenew) this.#renewalDue = Infinity;
-    if (now >= this.#renewalDue) {
-      this.#renewalDue = now + this.#usableMs / 6; // If this renewal has no response by then, send another.
+    if (now >= this.#pace.dueAt) {
+      this.#pace.began(now);
       void this.tryRenew(); // Not awaited, so that a hung request can't delay the expiry.
     }
 
-    const nextEvent = Math.min(this.#renewalDue, this.#expiry, this.#maxHoldEnd);
-    this.#timer = setTimeout(() => this.#renewOrExpire(), clamp(nextEvent - now, 1, TICK)).unref();
+    const nextEvent = Math.min(this.#pace.dueAt, this.#term.deadline);
+    const delayMs = clamp(nextEvent - now, 1, TICK);
+    this.#timer = setTimeout(() => this.#renewOrExpire(), delayMs).unref();
   }
 
   /** Finds out now whether the store still has the lock. */
   hurry(): void {
-    if (!this.#terms.autoRenew) return void this.#renewIfGone();
-    this.#renewalDue = 0;
+    if (!this.#options.autoRenew) return void this.#renewIfGone();
+
+    this.#pace.hurry();
     this.#renewOrExpire();
   }
 
   /** Only a renewal reports a loss, but it must not extend a lease that its holder renews by hand. */
   async #renewIfGone(): Promise<void> {
     const holders = await this.#server.holders(this.key).catch(() => undefined);
-    if (!holders || this.#lossError || this.#released) return;
+    if (!holders || this.#term.lossError || this.#released) return;
 
     const { id } = parseHandle(this.#handle.toString());
     if (!holders.some(({ holder }) => holder === id)) await this.tryRenew();
   }
 
   /** Renews once, and returns the error if that fails. */
-  async tryRenew(timeout = Math.min(this.#usableMs, RENEW_TIMEOUT), detach = false): Promise<Error | undefined> {
+  async tryRenew(timeout = this.#pace.automaticTimeout(), detach = false): Promise<Error | undefined> {
     const body = { handle: this.#handle, detach };
     const sent = this.#now();
-    let previousExpiry = this.#expiry;
+    let previousExpiry = this.#term.expiry;
     let failure: Error | undefined;
 
     try {
       const answer = await this.#sendRenewal(body, timeout);
-      const usableMs = usable(answer.left_ms);
-      const newExpiry = sent + usableMs; // The store may have started the TTL as soon as the request was sent.
-      previousExpiry = this.#expiry; // A concurrent renewal may have extended the lease meanwhile.
+      previousExpiry = this.#term.expiry; // A concurrent renewal may have extended the lease meanwhile.
 
-      const isLost = this.#detectLoss() !== undefined; // A response after the expiry must not revive the lease.
-      if (!isLost && newExpiry > this.#expiry) {
-        this.#expiry = newExpiry;
-        this.#renewalDue = sent + jitter(Math.min(usableMs / 3, answer.renew_within_ms ?? Infinity));
-        this.#renewalFailure = undefined;
-      }
+      this.#detectLoss(); // Do this first, because a response after the expiry must not revive the lease.
+      const isExtended = this.#term.extend(sent, answer.left_ms);
+      if (isExtended) this.#pace.renewed(sent, answer);
 
       if (answer.notice) {
         this.notice = { by: answer.notice.by, why: answer.notice.why };
@@ -442,9 +409,7 @@ export class RenewedLease implements Lease {
 
       // Any other failure leaves the expiry as it is, and only brings the next renewal forward.
       failure = error as Error;
-      this.#renewalFailure = failure.message;
-      const retryAt = this.#now() + jitter(Math.min(this.#usableMs / 20, 5000));
-      this.#renewalDue = Math.min(this.#renewalDue, retryAt);
+      this.#pace.failed(this.#now(), failure.message);
     }
 
     this.#renewOrExpire();
@@ -453,7 +418,7 @@ export class RenewedLease implements Lease {
   }
 
   #sendRenewal(body: Requests["renew"], timeoutMs: number): Promise<Answers["renew"]> {
-    const { resumeLock } = this.#terms;
+    const { resumeLock } = this.#options;
     if (resumeLock) return resumeLock.renewBefore(body, timeoutMs, this.#renewalCancellation);
     return this.#server.post("renew", this.key, body, timeoutMs, this.#renewalCancellation);
   }
@@ -465,37 +430,41 @@ export class RenewedLease implements Lease {
 
   /** Marks the lease as lost if its time is up. Returns why the lock is lost, if it is. */
   #detectLoss(): LockLostError | undefined {
-    if (this.#released) return this.#lossError; // The work is over, so it no longer matters if the time runs out.
+    if (this.#released) return this.#term.lossError; // The work is over, so it no longer matters if the time runs out.
 
-    // Read the clock, because the expiry timer may fire late.
-    if (this.#now() >= Math.min(this.#expiry, this.#maxHoldEnd)) this.#expire();
-    return this.#lossError;
+    const reason = this.#term.dueLoss(this.#now()); // Read the clock, because the expiry timer may fire late.
+    if (reason) this.#expire(reason);
+    return this.#term.lossError;
   }
 
-  /** Marks the lease as lost. The reason is whichever came first, its maximum hold or its expiry. */
-  #expire(): void {
+  #expire(reason: "max-hold" | "expired"): void {
     const what = `lock ${JSON.stringify(this.key)} is lost`;
-    if (this.#maxHoldEnd <= this.#expiry) {
-      this.#markLost("max-hold", `${what}, because its maxHoldMs of ${this.#terms.maxHoldMs} is over`);
+    if (reason === "max-hold") {
+      this.#markLost(reason, `${what}, because its maxHoldMs of ${this.#options.maxHoldMs} is over`);
       return;
     }
 
-    const usualCause = this.#terms.autoRenew
+    const usualCause = this.#options.autoRenew
       ? "no response arrived, or the event loop was blocked"
       : "autoRenew is off, and no renewal succeeded before the lease expired";
-    this.#markLost("expired", `${what}, because it was not renewed in time: ${this.#renewalFailure ?? usualCause}`);
+    const cause = this.#pace.lastFailure ?? usualCause;
+    this.#markLost(reason, `${what}, because it was not renewed in time: ${cause}`);
   }
 
   #markLost(reason: string, why: string): void {
-    if (this.#lossError) return; // Only the first loss counts.
-    this.#lossError = withKey(new LockLostError(why), this.key);
-    this.#lossReason = reason;
+    const error = this.#newLostError(why);
+    const isFirstLoss = this.#term.lose(reason, error);
+    if (!isFirstLoss) return;
 
     this.#unregister();
     this.#renewalCancellation.abort();
     this.#lossListeners?.forEach((listener) => listener());
-    abortOverridden(this.#lossController(), this.#lossError);
+    abortOverridden(this.#lossController(), error);
     this.#reportLoss();
+  }
+
+  #newLostError(why: string): LockLostError {
+    return withKey(new LockLostError(why), this.key);
   }
 }
 

@@ -1,8 +1,8 @@
 // Keeps two processes from resuming one handle.
 //
 // Both would send the same claim ID, so the store can't tell them apart. resume therefore first acquires a resume lock: an
-// ordinary mutex, whose key is derived from the claim, as in resumelock.go. Each renewal of the lease renews the resume lock first,
-// so the lease never outlasts it.
+// ordinary mutex, whose key is derived from the claim, as in resumelock.go. Each renewal of the lease renews the resume
+// lock first, so the lease never outlasts it.
 //
 // The resume lock is released only when this process can no longer affect the claim. If the claim's release may still be in
 // flight, the resume lock is left to expire, or that release could end the next resumed lease.
@@ -88,11 +88,15 @@ export class ResumeLock {
   async renewBefore(request: Requests["renew"], timeoutMs: number, signal?: Cancellation): Promise<Answers["renew"]> {
     if (!this.#handle) return await this.#server.post("renew", this.#lockKey, request, timeoutMs, signal);
 
-    const own = await this.#server.post("renew", this.#claim.key, { handle: this.#handle }, timeoutMs / 2, signal).catch((error: unknown) => {
+    const ownRenewal = this.#server.post("renew", this.#claim.key, { handle: this.#handle }, timeoutMs / 2, signal);
+    const own = await ownRenewal.catch((error: unknown) => {
       if (!(error instanceof GoneError)) throw error;
-      const why = `lock ${JSON.stringify(this.#lockKey)} is lost, because the resume lock of its resumed handle is: ${error.message}`;
+
+      const what = `lock ${JSON.stringify(this.#lockKey)} is lost`;
+      const why = `${what}, because the resume lock of its resumed handle is: ${error.message}`;
       throw new GoneError(why, error.reason, false);
     });
+
     const answer = await this.#server.post("renew", this.#lockKey, request, timeoutMs / 2, signal);
     return { ...answer, left_ms: Math.min(answer.left_ms, own.left_ms) };
   }

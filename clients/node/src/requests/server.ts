@@ -3,7 +3,6 @@ import { watched } from "../observe/store-watch.js";
 import { RETRY_FOR } from "../rules/attempts.js";
 import type { Cancellation } from "../runtime/cancellation.js";
 import { stopwatch } from "../runtime/clock.js";
-import { List } from "../runtime/list.js";
 import { nextTurn, sleep } from "../runtime/timers.js";
 import { Contact, type StoreWatch } from "../store/contact.js";
 import { GoneError, unavailable } from "../store/protocol.js";
@@ -11,45 +10,24 @@ import type { Answers, Operations, Requests, StoredHolder, Store, Traits } from 
 import type { Queue, Queues, Turn } from "../store/turns.js";
 
 export const LOOKUP_TIMEOUT = 12_000; // The server gives its store ten seconds.
-const WITHDRAW_FIRST_FOR = 1000; // Slow withdrawals delay the releases of a closing client by at most this.
 const MEASURED = ["acquire", "renew", "release"];
 const NO_TURN = "the earlier requests of this process got no response in time";
 
-/** The lease of a `run`, which releases it even if the client is closed. */
-export interface Run {
-  readonly key: string;
-  /** Resolves when the lease has been released or detached. */
-  ended(): Promise<void>;
-}
-
-/** Sends the requests of one client to its store, and keeps the waits and leases that closing the client must end. */
+/** Sends the requests of one client to its store, within the limits of this process. */
 export class Server {
   readonly private: boolean;
   readonly isChildProcess: boolean;
   readonly traits: Traits;
   readonly contact: Contact;
-  /** For each acquire in progress, the function that cancels it. */
-  readonly waits = new List<() => Promise<unknown>>();
-  /** For each lease, the function that ends it. */
-  readonly onClose = new List<() => Promise<unknown>>();
-  readonly leases = new List<{ key: string; tryRenew(): Promise<unknown>; hurry(): void }>();
-  readonly runs = new List<Run>();
   /** Identifies the store: clients of the same server have the same value. */
   readonly storeIdentity: unknown;
   /** The store's name for messages, without its password. */
   readonly storeName: string;
   readonly queues: Queues;
-  /** Set by close. It resolves when the waits have ended, and the leases without a run are released. */
-  closing?: Promise<void>;
-  /**
-   * Settles when close has withdrawn the waiters, or has stopped waiting for that. Its releases wait for this, because a
-   * release could wake one of those waiters, and get it a grant after its withdrawal.
-   */
-  withdrawing?: Promise<unknown>;
   #store?: Store; // undefined once the client has disconnected
-  #disconnected?: Promise<void>;
 
-  constructor(store: Store, readonly retryMs?: number, watch?: StoreWatch) {
+  /** renewNow is called with the keys whose locks the store may have lost. */
+  constructor(store: Store, renewNow: (keys: Set<string>) => void, readonly retryMs?: number, watch?: StoreWatch) {
     this.#store = store;
     this.queues = store.queues;
     this.traits = store.traits;
@@ -57,37 +35,14 @@ export class Server {
     this.storeName = store.storeName;
     this.private = store.private;
     this.isChildProcess = store.isChildProcess ?? false;
-    this.contact = new Contact((keys) => this.#renewNow(keys), watch);
+    this.contact = new Contact(renewNow, watch);
   }
 
-  /** Ends all waits and leases. It disconnects and resolves when the last run has released its lock. */
-  close(): Promise<void> {
-    if (this.#disconnected) return this.#disconnected;
-
-    // Set both promises first. #endAll aborts the leases' signals before it returns, and their listeners may close the
-    // client again. That call must wait for this one, or it would disconnect from the store before the releases are sent.
-    let settle!: (closed: Promise<void>) => void;
-    this.closing = new Promise((resolve) => (settle = resolve));
-    this.#disconnected = this.closing.then(() => this.#disconnect());
-    settle(this.#endAll());
-    return this.#disconnected;
-  }
-
-  async #endAll(): Promise<void> {
-    const withdrawals = Promise.allSettled(this.waits.values().map((end) => end()));
-    if (this.waits.values().length > 0) this.withdrawing = Promise.race([withdrawals, sleep(WITHDRAW_FIRST_FOR, { ref: false })]);
-    await Promise.allSettled([withdrawals, ...this.onClose.values().map((end) => end())]);
-  }
-
-  async #disconnect(): Promise<void> {
-    await Promise.all(this.runs.values().map((run) => run.ended()));
+  /** Closes the store. All later requests fail. */
+  disconnect(): Promise<void> | void {
     const store = this.#store;
     this.#store = undefined;
-    await store?.close();
-  }
-
-  #renewNow(keys: Set<string>): void {
-    for (const lease of this.leases.values()) if (keys.has(lease.key)) lease.hurry();
+    return store?.close();
   }
 
   async holders(key: string): Promise<StoredHolder[]> {
@@ -113,16 +68,24 @@ export class Server {
   }
 
   /** Sends one request. After an UnavailableError its outcome is unknown, and it is safe to retry. */
-  post<Op extends keyof Requests>(op: Op, key: string, request: Requests[Op], timeoutMs: number, signal?: Cancellation): Promise<Answers[Op]> {
+  post<Op extends keyof Requests>(
+    op: Op, key: string, request: Requests[Op], timeoutMs: number, signal?: Cancellation,
+  ): Promise<Answers[Op]> {
     // An acquire has already waited for its turn in Claim, and renewals have no concurrency limit.
     if (op === "acquire" || op === "renew") return this.#send(op, key, request, timeoutMs, signal);
-    return this.inTurn(this.#queueOf(op).join(), op, key, timeoutMs, () => this.#send(op, key, request, timeoutMs, signal));
+
+    const turn = this.#queueOf(op).join();
+    return this.inTurn(turn, op, key, timeoutMs, () => this.#send(op, key, request, timeoutMs, signal));
   }
 
-  #send<Op extends keyof Requests>(op: Op, key: string, request: Requests[Op], timeoutMs: number, signal?: Cancellation): Promise<Answers[Op]> {
+  #send<Op extends keyof Requests>(
+    op: Op, key: string, request: Requests[Op], timeoutMs: number, signal?: Cancellation,
+  ): Promise<Answers[Op]> {
     const { contact } = this;
     const operations: Operations | undefined = this.#store;
-    const answer = operations?.[op](request, { key, timeoutMs, signal, contact }) ?? Promise.reject(closedError(op, key));
+    const sent = operations?.[op](request, { key, timeoutMs, signal, contact });
+    const answer = sent ?? Promise.reject(closedError(op, key));
+
     if (!contact.watch || !MEASURED.includes(op)) return answer;
     return watched(contact.watch, op, answer, () => signal?.aborted === true);
   }
@@ -134,7 +97,9 @@ export class Server {
   }
 
   /** Waits for turn, calls send, and leaves the queue. It gives up if no request ahead gets a response for timeoutMs. */
-  async inTurn<T>(turn: Turn, op: string, key: string, timeoutMs: number, send: () => Promise<T>, signal?: Cancellation): Promise<T> {
+  async inTurn<T>(
+    turn: Turn, op: string, key: string, timeoutMs: number, send: () => Promise<T>, signal?: Cancellation,
+  ): Promise<T> {
     const { queue } = turn;
     try {
       // A burst of calls can block the event loop for longer than timeoutMs, before the requests ahead are even sent.
