@@ -21,6 +21,9 @@ const pythonReaders = `import asyncio, sys, asyncpg, pawlock, psycopg_pool
 lock, (url, read) = pawlock.MemoryClient().mutex("python", ttl=600), sys.argv[1:]
 with psycopg_pool.ConnectionPool(url, min_size=1, open=True) as pool, lock.transaction(pool) as db:
     print(db.execute(read).fetchone()[0])
+unbatched = pawlock.MemoryClient().mutex("Müller", ttl=600)  # Its canary is set before any write.
+with psycopg_pool.ConnectionPool(url, min_size=1, open=True) as pool, unbatched.transaction(pool) as db:
+    print(db.execute(read).fetchone()[0])
 async def main():
     async with asyncpg.create_pool(url, min_size=1) as pool, lock.transaction(pool) as db:
         print(await db.fetchval(read))
@@ -66,7 +69,7 @@ func TestTheWorkReadsFromThePrimaryBehindPgpool(t *testing.T) {
 		}
 	}
 
-	if got := output(t, python(t, "python-transactions", "-c", pythonReaders, source, whereAReadGoes)); strings.Count(got, "primary\n") != 2 {
-		t.Errorf("Python: got %q, want the primary twice", got)
+	if got := output(t, python(t, "python-transactions", "-c", pythonReaders, source, whereAReadGoes)); strings.Count(got, "primary\n") != 3 {
+		t.Errorf("Python: got %q, want the primary three times", got)
 	}
 }
