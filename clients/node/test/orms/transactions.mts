@@ -464,6 +464,55 @@ test("a nested transaction of Drizzle on postgres.js takes no statement after th
   await checkLateStatement((lock, work) => lock.transaction(db, "postgres", (tx) => tx.transaction(async (inner) => work((sql) => inner.execute(sql)))), "postgres");
 });
 
+for (const dialect of ["postgres", "mysql"] as const) {
+  test(`on ${dialect}, a nested transaction of Knex takes no statement after the work has failed`, async (t) => {
+    const db = knex({ client: { postgres: "pg", mysql: "mysql2" }[dialect], connection: urls[dialect] });
+    t.after(() => db.destroy());
+    await checkLateStatement((lock, work) => lock.transaction(db, dialect, async (tx) => {
+      const nested = await (await tx.transaction()).transaction();
+      return work((sql) => nested.raw(sql));
+    }), dialect);
+  });
+
+  test(`on ${dialect}, a nested transaction of Sequelize takes no statement after the work has failed`, async (t) => {
+    const db = new Sequelize(urls[dialect], { logging: false });
+    t.after(() => db.close());
+    t.mock.method(console, "warn", () => {}); // Sequelize reports the refused ROLLBACK TO.
+    let nest = async (): Promise<unknown> => undefined;
+    await checkLateStatement((lock, work) => lock.transaction(db, dialect, async (transaction) => {
+      nest = () => db.transaction({ transaction });
+      const nested = await db.transaction({ transaction: await db.transaction({ transaction }) });
+      return work((sql) => db.query(sql, { transaction: nested }));
+    }), dialect);
+
+    // The connection's next user does not notice a nested transaction that begins too late.
+    await db.transaction(async (transaction) => {
+      await assert.rejects(nest);
+      await db.query(INSERT, { transaction });
+    });
+    assert.equal(await committed(dialect), 1);
+  });
+}
+
+if (!process.env.OLDEST) {
+  test("a nested transaction of Sequelize 7 takes no statement after the work has failed", async (t) => {
+    const db = new (require("@sequelize/core").Sequelize)({ dialect: "postgres", url: postgres });
+    t.after(() => db.close());
+    await checkLateStatement((lock, work) => lock.transaction(db as Sequelize, "postgres", async (transaction) => {
+      const nested = await db.startUnmanagedTransaction({ transaction });
+      return work((sql) => db.query(sql, { transaction: nested }));
+    }), "postgres");
+  });
+}
+
+test("Sequelize does not retry pawl's statements", async (t) => {
+  const sent: string[] = [];
+  const db = new Sequelize(postgres, { logging: (sql) => sent.push(sql), retry: { max: 3 } });
+  t.after(() => db.close());
+  await assert.rejects(lock.transaction(db, "postgres", (transaction) => db.query("SELECT 1 / 0", { transaction }).catch(() => {})), /is aborted/);
+  assert.equal(sent.filter((sql) => sql.includes("current_setting('pawl.fenced'")).length, 1);
+});
+
 test("on MySQL, a work that never stops sending statements is rolled back", async () => {
   let loop: Promise<void> | undefined;
   await assert.rejects(lock.transaction(admins.mysql, "mysql", async (tx) => {
@@ -476,11 +525,11 @@ test("on MySQL, a work that never stops sending statements is rolled back", asyn
   assert.equal(await committed("mysql"), 0);
 });
 
-test("on MySQL, a hook of Sequelize may send a statement before each other one, and pawl leaves no hook behind", async (t) => {
+test("on MySQL, a hook of Sequelize may send a statement before each other one, and pawl's hooks don't pile up", async (t) => {
   const db = new Sequelize(mysql, { logging: false });
   t.after(() => db.close());
-  await lock.transaction(db, "mysql", () => {});
-  assert.equal(db.hasHook("beforeQuery"), false);
+  for (let i = 0; i < 2; i++) await lock.transaction(db, "mysql", () => {});
+  assert.equal(Reflect.get(db, "options").hooks.beforeQuery.length, 1);
 
   db.addHook("beforeQuery" as never, (async ({ transaction, type }: QueryOptions) => {
     const isOpen = transaction && !Reflect.get(transaction, "finished");
