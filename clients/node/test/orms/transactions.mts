@@ -184,6 +184,7 @@ async function checkLateStatement(transact: Transact, dialect: Dialect): Promise
 
 const failure = new RangeError("insufficient funds");
 const lose = () => client.lose("k");
+const endedBy = (cause: unknown) => ({ name: "Error", message: /has ended inside the work/, cause });
 
 // After an insert, the work does this. The call then has this error, and has committed this many rows.
 const cases: [string, (send: Send) => unknown, unknown, number][] = [
@@ -193,6 +194,13 @@ const cases: [string, (send: Send) => unknown, unknown, number][] = [
   ["loses its lock, and throws", () => lose().then(() => Promise.reject(failure)), { name: "LockLostError", cause: failure }, 0],
   ["rolls back", (send) => send("ROLLBACK"), /has ended inside the work/, 0],
   ["commits unnoticed, and loses its lock", async (send) => (await send("/* hidden */ COMMIT"), lose()), /^Error: .* has ended inside the work/, 1],
+  ["commits unnoticed, and throws", async (send) => (await send("/* hidden */ COMMIT"), Promise.reject(failure)), endedBy(failure), 1],
+  ["commits unnoticed, loses its lock, and throws", async (send) => {
+    await send("/* hidden */ COMMIT");
+    await send("/* hidden */ BEGIN");
+    await lose();
+    throw failure;
+  }, endedBy(failure), 1],
   ["returns promises", (send) => [2, 3].map((id) => sleep(20).then(() => send(`INSERT INTO account VALUES (${id})`))), undefined, 3],
   ["returns a promise that is rejected", () => [7, sleep(20).then(() => Promise.reject(failure))], RangeError, 0],
   ["returns a query that has not run", () => [{ then() {} }], /return Promise.all/, 0],
@@ -281,6 +289,39 @@ for (const [library, open] of Object.entries(libraries)) {
     }
   });
 
+  test(`${library} keeps the database's error if that has stored nothing`, async (t) => {
+    const [[onMysql, closeMysql], [onPostgres, closePostgres]] = [await open("mysql"), await open("postgres")];
+    t.after(() => Promise.all([closeMysql(), closePostgres()]));
+    let own: unknown;
+    const remember = (error: unknown) => Promise.reject(own = error);
+
+    await besideRival((collide) => assert.rejects(onMysql(lock, (send) => collide(send).then(() => send(VICTIM)).catch(remember)), (error) => error === own));
+    await assert.rejects(onPostgres(lock, (send) => send("SELECT 1 / 0").then(undefined, remember)), (error) => error === own);
+  });
+
+  test(`${library} on postgres reports a write that follows the work's own rollback`, async (t) => {
+    const [transact, close] = await open("postgres");
+    t.after(close);
+    await assert.rejects(transact(lock, async (send) => {
+      for (const sql of ["/* hidden */ ROLLBACK", INSERT]) await send(sql);
+      throw failure;
+    }), endedBy(failure));
+    assert.equal(await committed(), 1);
+  });
+
+  test(`${library} on mysql refuses a commit that follows the check of a failed work`, async (t) => {
+    const [transact, close] = await open("mysql");
+    t.after(close);
+    let branch: Promise<unknown> | undefined;
+    await assert.rejects(transact(lock, async (send) => {
+      await send(INSERT);
+      branch = Promise.resolve(send("DO SLEEP(0.02)")).then(() => send("/* hidden */ COMMIT")).catch(() => {});
+      throw failure;
+    }), RangeError);
+    await branch;
+    assert.equal(await committed("mysql"), 0);
+  });
+
   test(`${library} on mysql checks again after a statement that the work did not await`, async (t) => {
     const [transact, close] = await open("mysql");
     t.after(close);
@@ -303,6 +344,78 @@ for (const [library, open] of Object.entries(libraries)) {
     await assert.rejects(job("23505"), LockHeldError);
   });
 }
+
+test("on MySQL, a later holder's token does not hide the commit of a failed work", async () => {
+  await assert.rejects(lock.transaction(admins.mysql, "mysql", async (tx) => {
+    await tx.query("/* hidden */ COMMIT");
+    await lose();
+    await admins.mysql.query("UPDATE pawl_fence SET exclusive = exclusive + 1 WHERE resource = 'k'");
+    throw failure;
+  }), endedBy(failure));
+  await admins.mysql.query("DELETE FROM pawl_fence");
+});
+
+test("a ROLLBACK that pawl sees ends the work's statements, and keeps its error", async (t) => {
+  for (const dialect of ["postgres", "mysql"] as const) {
+    for (const library of ["a pool", "Drizzle", "TypeORM"]) {
+      const [transact, close] = await libraries[library](dialect);
+      t.after(close);
+      await assert.rejects(transact(lock, async (send) => {
+        await send("ROLLBACK");
+        await assert.rejects(async () => await send("BEGIN"), (error: Error) => /the work has rolled it back/.test(String(error.cause ?? error)));
+        throw failure;
+      }), RangeError);
+    }
+  }
+});
+
+test("a failed work does not wait forever for a busy connection, and still commits nothing", async (t) => {
+  const gates = { postgres: await admins.postgres.connect(), mysql: await admins.mysql.getConnection() };
+  t.after(() => [gates.postgres.release(), gates.mysql.release()]);
+  await gates.postgres.query("SELECT pg_advisory_lock(1)");
+  await gates.mysql.query("CREATE TABLE gate (id int)");
+  await gates.mysql.query("LOCK TABLES gate WRITE");
+  const passGate = { postgres: "SELECT pg_advisory_xact_lock_shared(1)::text", mysql: "SELECT id FROM gate" };
+
+  // On the caller's own connection, the call waits: the caller's next write would join the transaction.
+  const connection = await mysqlPromises.createConnection(mysql);
+  t.after(() => connection.end());
+  const shared = client.mutex("busy/shared");
+  let waiting: Promise<void> | undefined;
+  await new Promise((begun) => (waiting = assert.rejects(shared.transaction(drizzleMysql(connection), "mysql", async () => {
+    begun([connection.query(passGate.mysql)]);
+    throw failure;
+  }), RangeError)));
+
+  const busy: { transact: Transact; lock: Locks }[] = [];
+  const calls: Promise<void>[] = [];
+  try {
+    for (const [library, open] of Object.entries(libraries)) {
+      for (const dialect of ["postgres", "mysql"] as const) {
+        const [transact, close] = await open(dialect);
+        t.after(close);
+        const lock = client.mutex(`busy/${library}/${dialect}`);
+        const id = busy.push({ transact, lock });
+
+        // The calls begin one after another, and wait together.
+        await new Promise((begun) => calls.push(assert.rejects(transact(lock, async (send) => {
+          void Promise.allSettled([send(passGate[dialect]), send(`INSERT INTO account VALUES (${id})`)]);
+          begun(await sleep(10));
+          throw failure;
+        }), RangeError)));
+      }
+    }
+    await Promise.race([Promise.all(calls), sleep(30_000, undefined, { ref: false }).then(() => assert.fail("the calls hang"))]);
+    assert.equal(await shared.locked(), true);
+  } finally {
+    await gates.postgres.query("SELECT pg_advisory_unlock(1)");
+    await gates.mysql.query("UNLOCK TABLES");
+  }
+
+  await waiting;
+  for (const { transact, lock } of busy) await transact(lock, () => {}); // Its fence waits for the rollback.
+  assert.deepEqual([await committed("postgres"), await committed("mysql")], [0, 0]);
+});
 
 test("a serialization error of a commit hook does not let a committed once job run again", async (t) => {
   const db = new Sequelize(postgres, { logging: false });
@@ -398,6 +511,10 @@ for (const [handle, handleOf] of Object.entries<Parameters<typeof throughMysql2>
     await checkLateStatement(throughMysql2(handleOf), "mysql");
   });
 }
+
+test("mysql2's connection with callbacks is always the same object", async () => {
+  await lock.transaction(admins.mysql, "mysql", (tx) => assert.ok(callbacksOf(tx) === callbacksOf(tx)));
+});
 
 test("a commit inside the work is refused before it happens", async (t) => {
   const refused = (call: Promise<unknown>) => assert.rejects(call, (error: Error) => /the work must not commit/.test(String(error.cause ?? error)));
@@ -601,6 +718,17 @@ for (const dialect of ["postgres", "mysql"] as const) {
     assert.equal(await committed(dialect), 0);
   });
 
+  test(`on ${dialect}, a TypeORM subscriber may query before the rollback, also that of a nested transaction`, async (t) => {
+    const db = await new DataSource({ type: dialect, url: urls[dialect] }).initialize();
+    t.after(() => db.destroy());
+    const afterTransactionRollback = t.mock.fn();
+    db.subscribers.push({ beforeTransactionRollback: ({ manager }) => manager.query(INSERT), afterTransactionRollback });
+
+    await assert.rejects(lock.transaction(db, dialect, () => Promise.reject(failure)), RangeError);
+    await assert.rejects(lock.transaction(db, dialect, (tx) => tx.queryRunner!.startTransaction().then(() => Promise.reject(failure))), RangeError);
+    assert.deepEqual([afterTransactionRollback.mock.callCount(), await committed(dialect)], [2, 0]);
+  });
+
   test(`on ${dialect}, TypeORM rolls back although a subscriber of the rollback fails`, async (t) => {
     const db = await new DataSource({ type: dialect, url: urls[dialect], poolSize: 1 }).initialize();
     t.after(() => db.destroy());
@@ -728,6 +856,32 @@ test("Knex's own rollback in the work is an error, and the lock outlasts the wor
     wasLocked = await lock.locked();
   }));
   assert.deepEqual([wasLocked, await committed()], [true, 0]);
+});
+
+test("on MySQL, the check after the work's own rollback does not reach the connection's next user", async (t) => {
+  const [knexDb, sequelize] = [knex({ client: "mysql2", connection: mysql }), new Sequelize(mysql, { logging: false })];
+  t.after(() => Promise.all([knexDb.destroy(), sequelize.close()]));
+  const { mock } = t.mock.method(require("mysql2").Connection.prototype, "query");
+
+  for (const db of [knexDb, sequelize] as { transaction(): PromiseLike<{ rollback(): unknown }> }[]) {
+    let next: { rollback(): unknown } | undefined;
+    let nextConnection: unknown;
+    await assert.rejects(lock.transaction(db, "mysql", async (tx) => {
+      const connection = mock.calls.at(-1)!.this;
+      await (tx as { rollback(): unknown }).rollback();
+      while (nextConnection !== connection) {
+        await next?.rollback();
+        next = await db.transaction();
+        nextConnection = mock.calls.at(-1)!.this;
+      }
+      mock.resetCalls();
+      throw failure;
+    }), RangeError);
+
+    const reached = mock.calls.filter((call: { this: unknown }) => call.this === nextConnection).length;
+    await next!.rollback();
+    assert.equal(reached, 0);
+  }
 });
 
 test("a lock error of a commit hook does not deny the commit", async (t) => {
@@ -982,6 +1136,10 @@ for (const [library, open] of Object.entries(sqlites)) {
       ["throws", lock, () => assert.fail(failure), RangeError, 0],
       ["outlasts its lease", briefly, () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20), LockLostError, 0],
       ["commits", lock, () => db.exec("COMMIT"), /has ended inside the work/, 1],
+      ["commits, and throws", lock, () => (db.exec("COMMIT"), assert.fail(failure)), endedBy(failure), 1],
+      ["commits, and fails in SQLite", lock, () => db.exec("COMMIT; SELECT absent"), /has ended inside the work/, 1],
+      ["rolls back, writes, and throws", lock, () => (db.exec(`ROLLBACK; ${INSERT}`), assert.fail(failure)), endedBy(failure), 1],
+      ["is rolled back by SQLite", lock, () => db.exec("INSERT OR ROLLBACK INTO account (rowid) SELECT rowid FROM account"), /UNIQUE constraint failed/, 0],
       ["returns a promise", lock, () => Promise.resolve(), /must be synchronous/, 0],
       ["returns promises", lock, () => [Promise.resolve()], /must be synchronous/, 0],
     ] as const) {
