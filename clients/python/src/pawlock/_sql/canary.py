@@ -44,7 +44,7 @@ class Check(Statements):
         try:
             yield f"RELEASE {self._canary.savepoint}"
         except Exception as error:
-            if cursors.is_mysql_error(error, 1305) or "no such savepoint" in str(error):
+            if _is_missing_savepoint(error):
                 raise self._canary.ended() from error
             raise
         if self._again:
@@ -81,6 +81,42 @@ class LateCheck(Statements):
         )
 
 
+class FailureCheck(Statements):
+    """Calls on_commit if a failed block has committed the fenced transaction. A rollback must follow.
+
+    transaction_id is PostgreSQL's. That server rejects the check inside a transaction that has failed.
+    """
+
+    def __init__(self, canary: Canary, transaction_id: int, on_commit: Callable[[], None]) -> None:
+        super().__init__(canary.dialect)
+        self._canary = canary
+        self._transaction_id = transaction_id
+        self._on_commit = on_commit
+
+    def _steps(self, cursor: Any) -> Steps[None]:
+        if (yield from self._has_committed()):
+            self._on_commit()
+
+    def _has_committed(self) -> Steps[bool]:
+        if self._dialect == "postgres":
+            return (yield f"{ON_PRIMARY} SELECT txid_status({self._transaction_id:d}) AS mark") == "committed"
+
+        try:
+            yield f"RELEASE {self._canary.savepoint}"
+        except Exception as error:
+            if not _is_missing_savepoint(error):
+                raise
+        else:
+            return False
+
+        # A rollback, as at a deadlock, also removes the savepoint, but it takes the token back.
+        return (yield from _first_guard(self._canary).may_be_recorded())
+
+
+def _is_missing_savepoint(error: Exception) -> bool:
+    return cursors.is_mysql_error(error, 1305) or "no such savepoint" in str(error)
+
+
 def _check_setting(canary: Canary) -> Steps[None]:
     # After a failed statement, PostgreSQL rejects this one, whereas COMMIT would silently roll back.
     if (yield f"{ON_PRIMARY} SELECT current_setting('pawl.fenced', true) AS mark") != "on":
@@ -88,6 +124,10 @@ def _check_setting(canary: Canary) -> Steps[None]:
 
 
 def _check_row(canary: Canary) -> Steps[None]:
-    key, token = next(iter(canary.tokens.items()))
-    if not (yield from Guard(canary.dialect, None, key, token, shared=False).is_recorded()):
+    if not (yield from _first_guard(canary).is_recorded()):
         raise canary.ended()
+
+
+def _first_guard(canary: Canary) -> Guard:
+    key, token = next(iter(canary.tokens.items()))
+    return Guard(canary.dialect, None, key, token, shared=False)

@@ -158,9 +158,15 @@ class Guard(Statements):
 
     def is_recorded(self) -> Steps[bool]:
         """Report whether the row still has this exclusive token, which a rollback removes."""
+        return self._has_row(f"exclusive = {self._token:d}")
+
+    def may_be_recorded(self) -> Steps[bool]:
+        """Like is_recorded, but also true for a later holder's token, which hides what became of this one."""
+        return self._has_row(f"exclusive >= {self._token:d}")
+
+    def _has_row(self, condition: str) -> Steps[bool]:
         resource = self._text(self._resource.encode())
-        is_ours = f"resource = {resource} AND exclusive = {self._token:d}"
-        return (yield f"SELECT count(*) FROM pawl_fence WHERE {is_ours}") == "1"
+        return (yield f"SELECT count(*) FROM pawl_fence WHERE resource = {resource} AND {condition}") == "1"
 
     def batch_row(self) -> tuple[str, str, int] | None:
         """Return the resource and the lock name in hex, and the token. Return None unless they are ASCII."""

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from typing import Any, NamedTuple
 
-from .canary import Canary, Check
+from .canary import Canary, Check, FailureCheck
 from .fence import Guard, Steps
 
 # The keys are the names that SQLAlchemy and Django use.
@@ -42,6 +42,13 @@ class Begun:
 
     async def prepare_commit_async(self, canary: Canary) -> None:
         await Check(canary).run_async(self.cursor)
+
+    def check_failure(self, check: FailureCheck) -> None:
+        """Run check between a failed block and its rollback, unless that could disturb the rollback."""
+        check.run(self.cursor)
+
+    async def check_failure_async(self, check: FailureCheck) -> None:
+        await check.run_async(self.cursor)
 
     def is_committed(self) -> bool:
         """After an error, report whether it came from a hook that follows the commit."""

@@ -7,10 +7,11 @@ router can send all writes to the default.
 
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from typing import Any
 
+from ..canary import FailureCheck
 from ..library import Begun, Database, dialect_of, require
 
 
@@ -70,6 +71,11 @@ class _Begun(Begun):
 
     def driver_connection(self) -> Any:
         return self.cursor.connection
+
+    def check_failure(self, check: FailureCheck) -> None:
+        # Django's own cursor refuses statements once the block is marked for rollback.
+        with closing(self.driver_connection().cursor()) as cursor:
+            check.run(cursor)
 
     def note_commit(self) -> None:
         self._is_committed = True

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from ..abort import WAS_ABORTED
-from ..canary import Canary, Check, LateCheck
+from ..canary import Canary, Check, FailureCheck, LateCheck
 from ..library import TOO_LATE, AsyncDatabase, Begun, Database, is_a
 
 # The attributes through which a statement starts. A cursor takes the lock. One that is under way must finish.
@@ -84,6 +84,11 @@ class _Loan(Begun):
             await Check(canary).run_async(cursor)
             await late_check.run_async(cursor)
             self._is_over = True
+
+    async def check_failure_async(self, check: FailureCheck) -> None:
+        self._is_over = True
+        async with _tuple_cursor(self._connection) as cursor:
+            await check.run_async(cursor)
 
     @contextmanager
     def noting_failure(self) -> Iterator[None]:

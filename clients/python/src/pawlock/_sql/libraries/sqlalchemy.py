@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 from weakref import WeakKeyDictionary, WeakSet
 
 from .. import abort, cursors
-from ..canary import Canary, Check, LateCheck
+from ..canary import Canary, Check, FailureCheck, LateCheck
 from ..fence import Guard, Steps
 from ..library import TOO_LATE, AsyncDatabase, Begun, Database, dialect_of, is_a, require
 from . import asyncpg
@@ -176,6 +176,14 @@ class _Begun(Begun):
         self._check(canary)
         self._allow_commit()
 
+    def check_failure(self, check: FailureCheck) -> None:
+        if self._has_refused_commit or not self._connection.in_transaction():  # No rollback would follow.
+            return
+        # Releasing the canary would release the open savepoints too, which SQLAlchemy has yet to roll back.
+        if self.dialect != "postgres" and self._connection.in_nested_transaction():
+            return
+        check.run(self._connection)
+
     def is_committed(self) -> bool:
         return self._is_committed()
 
@@ -263,6 +271,12 @@ class _AsyncBegun(_Begun):
 
         connection = await self.target.connection() if cursors.is_session(self.target) else self.target
         self._async_engine = connection.engine
+
+    async def check_failure_async(self, check: FailureCheck) -> None:
+        self._is_rolling_back = True  # roll_back follows.
+        self._tasks.shut_out()
+        self._tasks.exempt_current()
+        await self.target.run_sync(lambda _: self.check_failure(check))
 
     async def roll_back(self) -> None:
         """End a block that has failed, after the statements that other tasks have queued."""
