@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/caddyserver/certmagic v0.25.6
-	github.com/pawlock/pawl v0.0.0-20270108182523-d7505ba26b1f
+	github.com/pawlock/pawl v0.0.0-20270109084725-2cc2a6057023
 )
 
 require (

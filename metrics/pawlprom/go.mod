@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/metrics/pawlprom
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270108182523-d7505ba26b1f
+	github.com/pawlock/pawl v0.0.0-20270109084725-2cc2a6057023
 	github.com/prometheus/client_golang v1.25.0
 )
 
