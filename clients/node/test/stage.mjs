@@ -25,7 +25,8 @@ export function mockClocks(t, now) {
   t.mock.method(Date, "now", () => 0);
 }
 
-// A request stays in s.open until the test answers it. If s.status is set, that is the answer at once.
+// A request stays in s.open until the test answers it. If s.status is set, that is the answer at once. If s.serve is set, it
+// is called with each request instead.
 export function stage(t, options) {
   const s = { now: 0, sent: [], open: [], warnings: [], url: `http://127.0.0.1:1/${randomUUID()}` };
   const due = new Set();
@@ -47,7 +48,8 @@ export function stage(t, options) {
     r.end = (body = "{}") => {
       s.sent.push(Object.assign(r, JSON.parse(body), { agent, op: /v1\/(\w+)/.exec(url)[1] }));
       s.open.push(r);
-      if (s.status === "refused") r.destroy(new Error("refused"));
+      if (s.serve) s.serve(r);
+      else if (s.status === "refused") r.destroy(new Error("refused"));
       else if (s.status) r.answer(s.status);
     };
     return r;

@@ -1,5 +1,5 @@
 import { LockHeldError, OverrunError, type PawlError, UnavailableError, withHolder, withKey } from "../errors.js";
-import { type LeaseOptions, RenewedLease } from "../hold/lease.js";
+import type { LeaseOptions, RenewedLease } from "../hold/lease.js";
 import { closedError } from "../requests/server.js";
 import { Attempts, IMMEDIATELY, type Retry } from "../rules/attempts.js";
 import { usable } from "../rules/term.js";
@@ -14,12 +14,15 @@ import type { ClaimFields, Grant } from "../store/store.js";
 import type { Turn } from "../store/turns.js";
 import { OutageWarning } from "./outage-warning.js";
 import type { Session } from "./spec.js";
+import { accept, WithheldGrant } from "./withheld.js";
 
 // Until a private server has reached its store, a request gets this long, so that the server can diagnose a failure.
 const FIRST_TIMEOUT = 8000;
 // How long a request waits in the server once the limit on long polls is reached. With 0, the claim would lose its place in
 // the store's queue.
 const SHORT_WAIT = 50;
+
+type Granted = RenewedLease | WithheldGrant;
 
 /** How a claim waits. */
 export interface Waiting {
@@ -110,7 +113,13 @@ export class Claim {
       if (turn && !turn.came) await this.#awaitTurn(turn, signal);
 
       const outage = turn?.queue.outage ?? new Outage();
-      return await this.#retryUntilGranted(outage, signal);
+      for (;;) {
+        const granted = await this.#retryUntilGranted(outage, signal);
+        if (!(granted instanceof WithheldGrant)) return granted;
+
+        const lease = await this.#outwaitRivals(granted, signal);
+        if (lease) return lease;
+      }
     } catch (error) {
       // A request that was aborted, or got no response, may have left the claim in the store.
       const { hasSent } = this.#attempts;
@@ -127,6 +136,25 @@ export class Claim {
     } finally {
       turn?.leave();
     }
+  }
+
+  /** Returns undefined if the claim must start over. It gives back a grant that the caller does not get. */
+  async #outwaitRivals(withheld: WithheldGrant, signal: Cancellation): Promise<RenewedLease | undefined> {
+    const leftMs = Math.max(this.waiting.waitMs - this.#now(), 0);
+    let lease: RenewedLease | undefined;
+    try {
+      lease = await withheld.outwaitRivals(leftMs, signal);
+      return lease;
+    } finally {
+      if (!lease && !signal.aborted) await this.#giveBack(withheld.grant); // After an abort, the claim is withdrawn.
+    }
+  }
+
+  /** Releases a grant under which no work has run, and takes a new id. */
+  async #giveBack(grant: Grant): Promise<void> {
+    const mayRemain = !(await this.#releaseUnused(grant));
+    if (mayRemain) void this.#withdrawLater();
+    this.#id = newId(); // If the release is delayed in the network, it must not release the lock that the next attempt gets.
   }
 
   /** Returns the error of a skip behind a run that has outlasted its period. */
@@ -160,7 +188,7 @@ export class Claim {
     return turn.came;
   }
 
-  async #retryUntilGranted(outage: Outage, signal: Cancellation): Promise<RenewedLease> {
+  async #retryUntilGranted(outage: Outage, signal: Cancellation): Promise<Granted> {
     // Reuse the failures of earlier waiters. Otherwise each queued waiter would retry a wrong address for five seconds, one
     // after another.
     if (outage.isOngoing) {
@@ -172,9 +200,9 @@ export class Claim {
     for (;;) {
       this.#attempts.beginning(this.#now());
       try {
-        const lease = await this.#attemptInTurn(signal);
+        const granted = await this.#attemptInTurn(signal);
         outage.end();
-        return lease;
+        return granted;
       } catch (error) {
         signal.throwIfAborted(); // Its reason may be another lock's error, which must not be mistaken for the store's response.
         if (this.waiting.isProbe) throw error;
@@ -213,7 +241,7 @@ export class Claim {
    * one permit. The claim holds the permit for one request, not for its whole wait, so that waiters for a contended key
    * can't starve other keys.
    */
-  async #attemptInTurn(signal: Cancellation): Promise<RenewedLease> {
+  async #attemptInTurn(signal: Cancellation): Promise<Granted> {
     const { server } = this.session;
     const { longWaits, shortWaits, tries } = server.queues;
     const { reached } = server.contact;
@@ -240,13 +268,13 @@ export class Claim {
       turn?.leave();
     }
 
-    const send = (): Promise<RenewedLease> => this.#attempt(0, timeoutMs, signal);
+    const send = (): Promise<Granted> => this.#attempt(0, timeoutMs, signal);
     const tryTurn = tries.join(1, this.waiting.urgent);
     return await server.inTurn(tryTurn, "acquire", this.fields.key, timeoutMs, send, signal);
   }
 
-  /** Sends one request, and returns the lease if the grant arrives in time. */
-  async #attempt(wait: number, timeoutMs: number, signal: Cancellation): Promise<RenewedLease> {
+  /** Sends one request, and returns the grant if it arrives in time. */
+  async #attempt(wait: number, timeoutMs: number, signal: Cancellation): Promise<Granted> {
     const { key } = this.fields;
     const sinceSent = stopwatch(); // Started only now, so that time in a local queue does not shorten the lease.
     const now = this.#now();
@@ -260,9 +288,9 @@ export class Claim {
 
       // Accept the grant only if more than a third of its time is left, so that it can still be renewed.
       const acceptUntil = grant.waited_ms + (usable(grant.left_ms) * 2) / 3;
-      if (sinceSent() < acceptUntil) return new RenewedLease(this.session, key, grant, sinceSent, this.leaseOptions);
+      if (sinceSent() < acceptUntil) return accept(this.session, key, grant, sinceSent, this.leaseOptions);
 
-      await this.#releaseLateGrant(grant);
+      await this.#releaseUnused(grant);
     } catch (error) {
       // A GoneError means that the claim has already ended in the store, which counts as a late grant too.
       if (!(error instanceof GoneError)) throw error;
@@ -273,8 +301,8 @@ export class Claim {
     throw new UnavailableError(`acquire ${JSON.stringify(key)}: the grant arrived too late. Use a longer ttlMs`);
   }
 
-  async #withdraw(timeoutMs: number): Promise<void> {
-    const body = { ...this.fields, id: this.#id };
+  async #withdraw(timeoutMs: number, id = this.#id): Promise<void> {
+    const body = { ...this.fields, id };
     await this.session.server.post("withdraw", body.key, body, timeoutMs).catch(() => undefined);
   }
 
@@ -284,14 +312,17 @@ export class Claim {
    * the first withdrawal.
    */
   async #withdrawLater(): Promise<void> {
+    const id = this.#id; // The claim may go on with another.
     for (const pause of [1000, this.#longPollMs + this.#timeoutMs]) {
       await sleep(pause, { ref: false });
-      await this.#withdraw(this.#timeoutMs);
+      await this.#withdraw(this.#timeoutMs, id);
     }
   }
 
-  async #releaseLateGrant({ handle }: Grant): Promise<void> {
+  /** Sends one release, which leaves a once job due, and reports whether the claim is gone. */
+  #releaseUnused({ handle }: Grant): Promise<boolean> {
     const body = { handle, retry: true };
-    await this.session.server.post("release", this.fields.key, body, this.#timeoutMs).catch(() => undefined);
+    const released = this.session.server.post("release", this.fields.key, body, this.#timeoutMs);
+    return released.then(() => true, (error) => error instanceof GoneError);
   }
 }

@@ -1,5 +1,5 @@
 import { LockLostError, PawlError, UnavailableError } from "../errors.js";
-import { RenewedLease } from "../hold/lease.js";
+import type { RenewedLease } from "../hold/lease.js";
 import { ResumeLock } from "../hold/resume-lock.js";
 import { closedError, LOOKUP_TIMEOUT, retry } from "../requests/server.js";
 import { LONGEST_PAUSE } from "../rules/attempts.js";
@@ -13,6 +13,7 @@ import { defaultPause } from "../store/pause.js";
 import { GoneError } from "../store/protocol.js";
 import { OutageWarning } from "./outage-warning.js";
 import type { Session, Settings } from "./spec.js";
+import { accept, WithheldGrant } from "./withheld.js";
 
 const PAUSE_POLL = 500;
 
@@ -47,7 +48,7 @@ class Resumption {
     for (const signal of signals) signal.throwIfAborted();
     if (this.session.keeper.closing) throw closedError("resume", this.key);
 
-    const lease = this.#outwaitPause().catch(async (error: unknown) => {
+    const lease = this.#obtain().catch(async (error: unknown) => {
       await this.#resumeLock.release();
       this.#ended.throwIfAborted();
 
@@ -76,14 +77,21 @@ class Resumption {
     return new LockLostError(`resume ${JSON.stringify(this.key)}: the lock is no longer held`);
   }
 
+  async #obtain(): Promise<RenewedLease> {
+    const granted = await this.#outwaitPause();
+    if (!(granted instanceof WithheldGrant)) return granted;
+
+    return (await granted.outwaitRivals(0, this.#ended))!;
+  }
+
   /** A pause of Redis refuses the resume lock like any new lock, although the lock itself may have survived. */
-  async #outwaitPause(): Promise<RenewedLease> {
+  async #outwaitPause(): Promise<RenewedLease | WithheldGrant> {
     const elapsed = stopwatch();
     const warning = new OutageWarning(this.session.server);
     for (;;) {
       const began = elapsed();
       const outcome = await retry(() => this.#attemptInTurn());
-      if (outcome instanceof RenewedLease) return outcome;
+      if (!(outcome instanceof UnavailableError)) return outcome;
       if (elapsed() >= LONGEST_PAUSE) throw outcome;
 
       warning.noteFailure(outcome, began, 0, elapsed());
@@ -92,8 +100,8 @@ class Resumption {
     }
   }
 
-  /** Returns the lease, or the error of a pause. */
-  async #attemptInTurn(): Promise<RenewedLease | UnavailableError> {
+  /** Returns the grant, or the error of a pause. */
+  async #attemptInTurn(): Promise<RenewedLease | WithheldGrant | UnavailableError> {
     const { server } = this.session;
     try {
       const turn = server.queues.lookups.join();
@@ -104,7 +112,7 @@ class Resumption {
     }
   }
 
-  async #attempt(): Promise<RenewedLease> {
+  async #attempt(): Promise<RenewedLease | WithheldGrant> {
     this.#ended.throwIfAborted();
     await this.#resumeLock.acquire(LOOKUP_TIMEOUT, this.#ended);
 
@@ -118,10 +126,10 @@ class Resumption {
       throw new UnavailableError(`resume ${JSON.stringify(this.key)}: the response arrived too late. Try again`);
     }
 
-    const { token, shared, once } = this.#parsed;
+    const { token, shares, once } = this.#parsed;
     const { maxHoldMs, autoRenew } = this.settings;
     const grant = { token, left_ms, renew_within_ms, waited_ms: 0, handle: this.handle.trim() };
-    const leaseOptions = { maxHoldMs, autoRenew, shared, once, label: "", resumeLock: this.#resumeLock };
-    return new RenewedLease(this.session, this.key, grant, sinceSent, leaseOptions);
+    const leaseOptions = { maxHoldMs, autoRenew, shares, once, label: "", resumeLock: this.#resumeLock };
+    return accept(this.session, this.key, grant, sinceSent, leaseOptions);
   }
 }

@@ -1,7 +1,6 @@
 import { LockLostError, withKey } from "../errors.js";
 import type { Reporter } from "../observe/reporter.js";
 import { LOOKUP_TIMEOUT, type Server } from "../requests/server.js";
-import { parseHandle } from "../rules/handle.js";
 import { Pace } from "../rules/pace.js";
 import { wasLostBeforeRelease } from "../rules/release.js";
 import { Term } from "../rules/term.js";
@@ -14,7 +13,9 @@ import { Guard } from "../sql/fence.js";
 import { GoneError } from "../store/protocol.js";
 import type { Answers, Grant, Handle, Requests } from "../store/store.js";
 import type { Dialect, Holder, Lease, Notice, Transaction } from "../types.js";
+import type { Holding } from "./holding.js";
 import type { Keeper } from "./keeper.js";
+import { isListed } from "./look-up.js";
 import { type FailedRelease, Release } from "./release.js";
 import type { ResumeLock } from "./resume-lock.js";
 
@@ -30,7 +31,8 @@ interface Owner {
 export interface LeaseOptions {
   readonly maxHoldMs: number;
   readonly autoRenew: boolean;
-  readonly shared: boolean;
+  /** How many holders the lock allows. */
+  readonly shares: number;
   readonly label: string;
   /** A resumed lease has one. */
   readonly resumeLock?: ResumeLock;
@@ -49,7 +51,7 @@ const LAZY_NOTICE_SIGNAL = lazySignal("noticeSignal");
 
 /**
  * A granted lock. Its Term decides when it is lost, and its Pace when it is renewed. This class reads the clock, sets the
- * timer, sends the renewals, starts the Release, and tells the holder and the observer.
+ * timer, sends the renewals, starts the Release, and tells the holder, the observer and its Holding.
  */
 export class RenewedLease implements Lease {
   readonly token: bigint;
@@ -61,6 +63,7 @@ export class RenewedLease implements Lease {
   readonly #keeper: Keeper;
   readonly #handle: Handle;
   readonly #options: LeaseOptions;
+  readonly #holding: Holding;
   readonly #registrations: Remove[];
   readonly #leaveRuns?: Remove;
 
@@ -92,13 +95,16 @@ export class RenewedLease implements Lease {
    * sinceSent is the clock for all of this lease's deadlines. It must have been started before sending the acquire request
    * that was granted.
    */
-  constructor(owner: Owner, readonly key: string, grant: Grant, sinceSent: Stopwatch, options: LeaseOptions) {
+  constructor(
+    owner: Owner, readonly key: string, grant: Grant, sinceSent: Stopwatch, options: LeaseOptions, holding: Holding,
+  ) {
     const { server, keeper } = owner;
     this.token = grant.token;
     this.#server = server;
     this.#keeper = keeper;
     this.#handle = grant.handle;
     this.#options = options;
+    this.#holding = holding;
     this.#provisional = options.provisional ?? false;
 
     this.#now = sinceSent;
@@ -110,6 +116,7 @@ export class RenewedLease implements Lease {
 
     this.#registrations = [keeper.onClose.add(this.#onClientClose), keeper.leases.add(this)];
     if (options.inRun) this.#leaveRuns = keeper.runs.add(this);
+    holding.renewer = this;
 
     this.#renewOrExpire();
   }
@@ -211,6 +218,7 @@ export class RenewedLease implements Lease {
 
     clearTimeout(this.#timer);
     this.#renewalCancellation.abort();
+    this.#holding.remove();
     this.#released = this.#releaseResumeLock().finally(() => this.#end());
     this.#resolveEnded?.(this.#released);
     this.#reportRelease();
@@ -219,16 +227,16 @@ export class RenewedLease implements Lease {
   };
 
   readonly fence = (transaction: Transaction, dialect: Dialect, resource = this.key): Promise<void> =>
-    new Guard(dialect, resource, { key: this.key, token: this.token, shared: this.#options.shared }).run(transaction);
+    new Guard(dialect, resource, { key: this.key, token: this.token, shared: this.#options.shares > 1 }).run(transaction);
 
   /** Describes this holder, or returns undefined if the lease has ended or belongs to another store. */
   holdIn(storeIdentity: unknown): { shared: boolean; holder: Holder } | undefined {
     if (storeIdentity !== this.#server.storeIdentity) return undefined;
     if (this.#detectLoss() || this.#released) return undefined;
 
-    const { shared, label } = this.#options;
+    const { shares, label } = this.#options;
     const leftMs = Math.floor(this.#term.expiry - this.#now());
-    return { shared, holder: { label, token: this.token, leftMs } };
+    return { shared: shares > 1, holder: { label, token: this.token, leftMs } };
   }
 
   /** Reports the grant and all later events. */
@@ -293,6 +301,7 @@ export class RenewedLease implements Lease {
   #sendRelease(): Promise<void> {
     clearTimeout(this.#timer);
     this.#renewalCancellation.abort();
+    this.#holding.remove();
 
     const retry = this.#retryAllowed || this.#provisional;
     const resumed = this.#options.resumeLock !== undefined;
@@ -328,7 +337,7 @@ export class RenewedLease implements Lease {
   #noteFailedRelease(release: Release, failed: FailedRelease): Error | undefined {
     const { error } = failed;
     if (error instanceof GoneError) {
-      if (wasLostBeforeRelease(error, failed)) this.#markLost(error.reason, error.message);
+      if (wasLostBeforeRelease(error, failed)) this.#markLost(error.reason, error.message, "store");
       return undefined;
     }
 
@@ -377,16 +386,20 @@ export class RenewedLease implements Lease {
 
   /** Only a renewal reports a loss, but it must not extend a lease that its holder renews by hand. */
   async #renewIfGone(): Promise<void> {
-    const holders = await this.#server.holders(this.key).catch(() => undefined);
-    if (!holders || this.#term.lossError || this.#released) return;
+    if (this.#detectLoss() || this.#released) return;
 
-    const { id } = parseHandle(this.#handle.toString());
-    if (!holders.some(({ holder }) => holder === id)) await this.tryRenew();
+    const { doubt } = this.#holding;
+    const listed = await isListed(this.#server, this.key, this.#handle, this.token);
+    if (listed === undefined || this.#term.lossError || this.#released) return;
+
+    if (listed) this.#holding.confirm(doubt);
+    else await this.tryRenew();
   }
 
   /** Renews once, and returns the error if that fails. */
   async tryRenew(timeout = this.#pace.automaticTimeout(), detach = false): Promise<Error | undefined> {
     const body = { handle: this.#handle, detach };
+    const { doubt } = this.#holding;
     const sent = this.#now();
     let previousExpiry = this.#term.expiry;
     let failure: Error | undefined;
@@ -398,6 +411,7 @@ export class RenewedLease implements Lease {
       this.#detectLoss(); // Do this first, because a response after the expiry must not revive the lease.
       const isExtended = this.#term.extend(sent, answer.left_ms);
       if (isExtended) this.#pace.renewed(sent, answer);
+      this.#holding.confirm(doubt);
 
       if (answer.notice) {
         this.notice = { by: answer.notice.by, why: answer.notice.why };
@@ -405,7 +419,7 @@ export class RenewedLease implements Lease {
       }
     } catch (error) {
       // After the release has begun, a GoneError is no loss, because the release itself may have removed the claim.
-      if (error instanceof GoneError && !this.#released) this.#markLost(error.reason, error.message);
+      if (error instanceof GoneError && !this.#released) this.#markLost(error.reason, error.message, "store");
 
       // Any other failure leaves the expiry as it is, and only brings the next renewal forward.
       failure = error as Error;
@@ -451,10 +465,14 @@ export class RenewedLease implements Lease {
     this.#markLost(reason, `${what}, because it was not renewed in time: ${cause}`);
   }
 
-  #markLost(reason: string, why: string): void {
+  #markLost(reason: string, why: string, decidedBy: "store" | "client" = "client"): void {
     const error = this.#newLostError(why);
     const isFirstLoss = this.#term.lose(reason, error);
     if (!isFirstLoss) return;
+
+    // The client's own deadlines leave the work a margin to stop in. After the store's word, it has yet to get one.
+    if (decidedBy === "store") this.#holding.lose(reason, this.#options.inRun ?? false);
+    else this.#holding.remove();
 
     this.#unregister();
     this.#renewalCancellation.abort();
