@@ -81,6 +81,23 @@ test("fake time ends no TTL of a detached lock", async () => {
   }
 }, TIMEOUT);
 
+for (const [loss, options, cause] of [
+  ["is forced", {}, async () => locks.forceRelease("k", (await locks.mutex("k").holders())[0])],
+  ["expires", { ttlMs: 300, autoRenew: false }, () => undefined],
+]) {
+  test(`while the fake clock stands still, work that hangs after its lock ${loss} keeps nobody waiting`, async () => {
+    mocks.useFakeTimers();
+    let finish, hung;
+    const old = await new Promise((begun) => {
+      hung = failureOf(locks.mutex("k", options).run((lease) => new Promise((resolve) => (finish = resolve) && begun(lease))));
+    });
+    await cause();
+    expect(await locks.mutex("k").run(() => old.signal.aborted)).toBe(true);
+    finish();
+    expect(await hung).toBeInstanceOf(LockLostError);
+  }, TIMEOUT);
+}
+
 test("a holder without a label", async () => {
   await locks.close();
   locks = open({ label: "" });
