@@ -75,3 +75,7 @@ export function failuresOf(error: unknown): Failure[] {
   }
   return chain.map(({ code, originalCode, errno, message }) => ({ state: String(originalCode ?? code), errno, message: String(message) }));
 }
+
+export function isMissingSavepoint(error: unknown): boolean {
+  return failuresOf(error).some(({ errno, message }) => errno === 1305 || message.includes("no such savepoint"));
+}
