@@ -76,3 +76,14 @@ func TestEveryMemberOfALeaseWorksBesideGreenThreads(t *testing.T) {
 		})
 	}
 }
+
+func TestAGreenletWaitsForALostBlock(t *testing.T) {
+	t.Parallel()
+	for _, library := range []string{"gevent", "eventlet"} {
+		t.Run(library, func(t *testing.T) {
+			t.Parallel()
+			requireModule(t, library)
+			output(t, python(t, debian, "green_rivals.py", library, start(t, "mem://").URL))
+		})
+	}
+}

@@ -27,16 +27,19 @@ from .._requests.responses import BlockedError, GoneError, OverdueError
 from .._requests.server import SINGLE_USE
 from .._requests.turns import Abort, KeyTurn, Turn, at_once, long_waits
 from .._rules.attempts import IMMEDIATELY, Attempts, Limits, Response, Retry
+from .._rules.holdings import Caller, Entry
 from .._rules.term import usable
 from .._runtime import clock, ctrl_c
 from .outage import OutageWarning
 from .spec import Spec
+from .withheld import Grant, Rejection, Withheld
 
 FIRST_TIMEOUT = 8.0  # gives a private server time to diagnose a wrong store address
 SHORT_WAIT = 0.05  # how long a request waits for the lock once this process's limit on long polls is reached
 MAX_SHORT_WAITS = 16  # More concurrent short waits would only waste CPU.
 # Limits the threads of _withdraw_later. During an outage, every failed acquire would start one.
 MAX_LATE_WITHDRAWALS = 1024
+START_OVER = Retry(backoff=0.1, limit=0.1)  # A server that grants what it won't renew must not cause a spin.
 
 
 class Setback(NamedTuple):
@@ -44,7 +47,7 @@ class Setback(NamedTuple):
 
     error: Exception | None  # None only in SEND
     retry: Retry | None  # None if error is final
-    id_is_spent: bool = False  # whether the store has granted the claim's id, but too late
+    id_is_spent: bool = False  # whether the store has granted the claim's id, but the grant is of no use
     late_handle: str = ""  # that grant, if it must still be released
 
 
@@ -98,7 +101,8 @@ class Claim:
         )
         self._attempts = Attempts(limits)
         self._id = os.urandom(16).hex()
-        self._next: Lease | Setback = SEND
+        self._next: Lease | Withheld | Setback = SEND
+        self._entry: Entry | None = None  # that of the latest grant
         self._warning: OutageWarning | None = None
 
         # A request waits up to _longest_poll for the lock in the server, and times out _response_timeout
@@ -157,19 +161,38 @@ class Claim:
 
     # Deciding
 
-    def _follow(self, outcome: dict[str, Any] | Exception) -> Lease | Setback:
+    def _follow(self, outcome: dict[str, Any] | Exception) -> Lease | Withheld | Setback:
         """Return what follows the outcome of the last request. It does not block."""
         if isinstance(outcome, GoneError):  # The store has granted the claim, and it has already ended.
             return self._after_late_grant(handle="")
         if not isinstance(outcome, dict):
             return self._after_error(outcome)
 
+        # The lease counts from when the request was sent, plus the time that it waited in the server.
+        since = self._attempts.sent_at + outcome["waited_ms"] / 1000
+        is_too_late = clock.now() >= since + usable(outcome["left_ms"]) * 2 / 3
+        if is_too_late:  # Less than a third of the lease is left for its first renewal.
+            return self._after_late_grant(outcome["handle"])
+
+        self._entry = entry = Entry(self._key, outcome["handle"], self._spec.shares)
+        rivals = [] if self._spec.is_stranger else self._keeper.holdings.add(entry)
+        if rivals:
+            caller = Caller(wait=max(self._attempts.ends_at - clock.now(), 0))
+            renew = partial(self._renew, outcome["handle"])
+            return Withheld(self._server, self._keeper, entry, rivals, Grant(since, outcome), caller, renew)
+
         # A grant becomes a lease immediately, so that its renewals start even if acquire runs much later.
-        try:
-            lease = self._lease_for(outcome)
-        except RuntimeError as no_thread:  # for the lease's timers
-            return Setback(no_thread, None)
-        return lease or self._after_late_grant(outcome["handle"])
+        return self._lease_for(since, outcome)
+
+    def _after_rivals(self, withheld: Withheld, outcome: Grant | Rejection) -> Lease | Setback:
+        if isinstance(outcome, Grant):
+            return self._lease_for(*outcome)
+        if not outcome.starts_over:
+            return Setback(outcome.error, None, late_handle=withheld.handle)
+        # A release might fail too, and a new id would then wait behind this grant. The same id gets it again.
+        if outcome.result == "failed" and isinstance(outcome.error, UnavailableError):
+            return self._after_error(outcome.error)
+        return Setback(outcome.error, START_OVER, id_is_spent=True, late_handle=withheld.handle)
 
     def _after_late_grant(self, handle: str) -> Setback:
         why = f"acquire {self._key!r}: the grant arrived too late. Use a longer ttl"
@@ -192,30 +215,27 @@ class Claim:
         retry = self._attempts.after(_response_of(error), clock.now(), server.reached, server.failing_since)
         return SEND if retry is IMMEDIATELY else Setback(error, retry)
 
-    def _lease_for(self, grant: dict[str, Any]) -> Lease | None:
-        """Return the lease for grant, or None if the grant arrived too late to be renewed safely."""
-        # The lease counts from when the request was sent, plus the time that it waited in the server.
-        since = self._attempts.sent_at + grant["waited_ms"] / 1000
-        is_too_late = clock.now() >= since + usable(grant["left_ms"]) * 2 / 3
-        if is_too_late:  # Less than a third of the lease is left for its first renewal.
-            return None
-
+    def _lease_for(self, since: float, grant: dict[str, Any]) -> Lease | Setback:
+        assert self._entry
         spec = self._spec
-        return Lease(
-            self._server,
-            self._keeper,
-            self._key,
-            grant,
-            since,
-            spec.max_hold,
-            shared=spec.shares != 1,
-            auto_renew=spec.auto_renew,
-            label=str(self._fields["label"]),
-            once=bool(spec.every_ms),
-            guards_rows=spec.guards_rows,
-            owner=self._owner,
-            is_rival=spec.is_rival,
-        )
+        try:
+            return Lease(
+                self._server,
+                self._keeper,
+                self._entry,
+                grant,
+                since,
+                spec.max_hold,
+                shared=self._entry.capacity != 1,
+                auto_renew=spec.auto_renew,
+                label=str(self._fields["label"]),
+                once=bool(spec.every_ms),
+                guards_rows=spec.guards_rows,
+                owner=self._owner,
+                is_stranger=spec.is_stranger,
+            )
+        except RuntimeError as no_thread:  # for the lease's timers
+            return Setback(no_thread, None)
 
     # Acquiring without a thread
 
@@ -238,7 +258,8 @@ class Claim:
             self._next = self._follow(outcome)
 
         # After a grant, or a rejection that ends the wait, acquire has nothing more to send.
-        if not isinstance(self._next, Setback) or isinstance(self._next.error, LockHeldError):
+        is_rejected = isinstance(self._next, Setback) and isinstance(self._next.error, LockHeldError)
+        if isinstance(self._next, Lease) or is_rejected:
             # If the client is closed, acquire sends a release, which blocks.
             return Finish(self.acquire, may_block=self._observer_may_block() or self._keeper.closed)
         return Finish(self.acquire, may_block=True, give_up=self._fail_without_thread)
@@ -281,7 +302,7 @@ class Claim:
         self._keeper.waits.add(self)
         try:
             self._keeper.warnings.expect()
-            lease = None if isinstance(self._next, Setback) else self._next
+            lease = self._next if isinstance(self._next, Lease) else None
             may_be_stored = self._attempts.last_wait is not None
             if lease is None:
                 # Call _acquire for a stored claim even after a close, because it withdraws the claim.
@@ -349,7 +370,11 @@ class Claim:
             raise
 
     def _send_until_granted(self, urgent: bool) -> Lease:
-        while isinstance(self._next, Setback):
+        while not isinstance(self._next, Lease):
+            if isinstance(self._next, Withheld):
+                self._next = self._after_rivals(self._next, self._next.outwait(self.abort))
+                continue
+
             if self._next is not SEND:
                 self._pause_or_raise()
             if self.abort.is_set() or self._keeper.closed:
@@ -418,6 +443,12 @@ class Claim:
 
     # Requests
 
+    def _renew(self, handle: str, timeout: float, native: bool) -> dict[str, Any]:
+        abort = None if native else self.abort
+        return self._server.send(
+            "renew", self._key, {"handle": handle}, timeout, abort, header="", native=native
+        )
+
     def _next_wait(self) -> float:
         """Return for how long the next request may wait for the lock in the server."""
         return min(self._attempts.may_wait(clock.now(), self._server.reached), self._longest_poll)
@@ -462,6 +493,8 @@ class Claim:
         if self._is_inherited():  # The claim, and any lock that it gets, belongs to the parent.
             return
 
+        if self._entry:
+            self._keeper.holdings.remove(self._entry)
         with suppress(PawlError):
             self._server.send_last("withdraw", self._key, self._body(0))
 

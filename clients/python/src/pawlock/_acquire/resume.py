@@ -1,33 +1,36 @@
 """Turns a handle into a lease."""
 
 import asyncio
+import os
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
 from .._aio import tasks
-from .._errors import LockLostError, PawlError, UnavailableError, is_pause
+from .._errors import AbortedError, LockLostError, PawlError, UnavailableError, is_pause
 from .._hold.lease import Lease, report_grant, turn_away
 from .._hold.resume_lock import ResumeLock
 from .._observe.events import AcquireEvents
 from .._requests.responses import GoneError
 from .._requests.server import LOOK_TIMEOUT, with_retries
+from .._requests.turns import Abort
 from .._rules import handle
 from .._rules.attempts import LONGEST_PAUSE
+from .._rules.holdings import Caller, Entry
 from .._rules.term import usable
 from .._runtime import clock, hosts
 from .outage import OutageWarning
 from .session import Session
+from .withheld import Grant, Rejection, Withheld
 
 PAUSE_POLL = 0.5
 PAUSED_TIMEOUT = 5.0
 
-# When the renewal began, and the grant.
-Renewal = tuple[float, dict[str, Any]]
-
 
 class Resumption:
-    """One call of Client.resume: renew or renew_async, and then begin.
+    """One call of Client.resume.
 
     A failure never releases the lock, so the handle can be resumed again.
     """
@@ -43,6 +46,8 @@ class Resumption:
         self._auto_renew = auto_renew
         self._resume_lock = ResumeLock(server, self._handle, session.label())
         self._renew_lock = partial(server.send, "renew", self._handle.key, {"handle": self._text})
+        self._entry = Entry(self._handle.key, self._text, self._handle.shares)
+        self._abort = Abort()
 
         self._give_up = clock.now() + LONGEST_PAUSE
         self._poll = min(self._handle.ttl_ms / 1000 / 6, PAUSE_POLL)
@@ -52,37 +57,82 @@ class Resumption:
         if self._guards_rows:
             hosts.refuse_open_transaction(self._handle.key)
 
-    def renew(self) -> Renewal:
+    def run(self, events: AcquireEvents | None) -> Lease:
+        grant = self._renew()
+        with self._listed(grant) as withheld:
+            if withheld:
+                grant = self._outwait(withheld)
+            return self._begin(grant, events)
+
+    async def run_async(self, events: AcquireEvents | None) -> Lease:
+        grant = await self._renew_async()
+        with self._listed(grant) as withheld:
+            if withheld:
+                grant = await tasks.ask_or_undo(partial(self._outwait, withheld), self._abandon, self._abort)
+            return self._begin(grant, events)
+
+    def _renew(self) -> Grant:
         """Acquire the resume lock, and renew the lock.
 
         A pause of Redis refuses the resume lock like any new lock, although the lock itself may have
         survived. This waits for its end.
         """
-        while not (renewal := self._renew_unless_paused()):
+        while not (grant := self._renew_unless_paused()):
             try:
                 time.sleep(self._poll)
             except BaseException:
                 self._abandon()
                 raise
-        return renewal
+        return grant
 
-    async def renew_async(self) -> Renewal:
-        """Like renew, but it waits in the event loop, so that a cancellation ends the wait."""
-        while not (renewal := await tasks.ask_or_undo(self._renew_unless_paused, self._abandon)):
+    async def _renew_async(self) -> Grant:
+        """Like _renew, but it waits in the event loop, so that a cancellation ends the wait."""
+        while not (grant := await tasks.ask_or_undo(self._renew_unless_paused, self._abandon)):
             try:
                 await asyncio.sleep(self._poll)
             except asyncio.CancelledError:
                 await tasks.clean_up(self._abandon, hurry=True)
                 raise
-        return renewal
+        return grant
 
-    def begin(self, sent: float, grant: dict[str, Any], events: AcquireEvents | None) -> Lease:
+    @contextmanager
+    def _listed(self, grant: Grant) -> Iterator[Withheld | None]:
+        """Add the lock to the client's holdings, unless the block fails. Yield None if it has no rivals."""
+        keeper = self._keeper
+        try:
+            if rivals := keeper.holdings.add(self._entry):
+                caller = Caller(wait=0, resumes=True)
+                yield Withheld(self._server, keeper, self._entry, rivals, grant, caller, self._renew_both)
+            else:
+                yield None
+        except BaseException:
+            if os.getpid() == keeper.pid:  # One of the parent's threads may have held the mutex at the fork.
+                keeper.holdings.remove(self._entry)
+            raise
+
+    def _outwait(self, withheld: Withheld) -> Grant:
+        with self._abandoning():
+            try:
+                outcome = withheld.outwait(self._abort)
+            except AbortedError:
+                if self._keeper.closed:
+                    raise self._closed_error() from None
+                raise
+
+            if isinstance(outcome, Rejection):
+                raise outcome.error
+            return outcome
+
+    def _renew_both(self, timeout: float, native: bool) -> dict[str, Any]:
+        return self._resume_lock.renew_before(partial(self._renew_lock, native=native), timeout, native)
+
+    def _begin(self, grant: Grant, events: AcquireEvents | None) -> Lease:
         lease = Lease(
             self._server,
             self._keeper,
-            self._handle.key,
-            grant,
-            sent,
+            self._entry,
+            grant.fields,
+            grant.since,
             self._max_hold,
             shared=self._handle.shared,
             auto_renew=self._auto_renew,
@@ -101,9 +151,15 @@ class Resumption:
             report_grant(lease, events)
         return lease
 
-    def _renew_unless_paused(self) -> Renewal | None:
-        try:
+    def _renew_unless_paused(self) -> Grant | None:
+        with self._abandoning():
             return with_retries(self._attempt)
+
+    @contextmanager
+    def _abandoning(self) -> Iterator[None]:
+        """After an exception, release the resume lock, and raise what the caller of resume expects."""
+        try:
+            yield
         except BaseException as error:
             self._abandon()
             if isinstance(error, GoneError):
@@ -112,7 +168,7 @@ class Resumption:
                 error.key = self._handle.key  # It may have had the resume lock's.
             raise
 
-    def _attempt(self) -> Renewal | None:
+    def _attempt(self) -> Grant | None:
         key = self._handle.key
         if self._keeper.closed:
             raise self._closed_error()
@@ -131,7 +187,7 @@ class Resumption:
         answer = self._resume_lock.renew_before(self._renew_lock, LOOK_TIMEOUT)
         if clock.now() >= sent + usable(answer["left_ms"]) * 2 / 3:
             raise UnavailableError(f"resume {key!r}: the response arrived too late. Try again")
-        return sent, {**answer, "token": self._handle.token, "handle": self._text}
+        return Grant(sent, {**answer, "token": self._handle.token, "handle": self._text})
 
     def _abandon(self) -> None:
         self._resume_lock.release()

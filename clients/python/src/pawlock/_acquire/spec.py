@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from .session import Session
 
-RIVAL_LABEL = "somebody else"
+STRANGER_LABEL = "somebody else"
 
 
 class Spec(NamedTuple):
@@ -22,7 +22,7 @@ class Spec(NamedTuple):
     slots: int | None = None  # set for a semaphore
     shared: bool = False  # set for a read lock
     every_ms: int | None = None  # set for a once job
-    is_rival: bool = False  # whether it simulates another client, for MemoryClient.occupy
+    is_stranger: bool = False  # whether it simulates another client, for MemoryClient.occupy
 
     @property
     def shares(self) -> float:
@@ -31,7 +31,7 @@ class Spec(NamedTuple):
 
     def fields(self, clients_label: str) -> dict[str, object]:
         """Return what each request says of the lock."""
-        label = RIVAL_LABEL if self.is_rival else clients_label
+        label = STRANGER_LABEL if self.is_stranger else clients_label
         fields: dict[str, object] = {"label": label, "key": self.key, "ttl_ms": math.ceil(self.ttl * 1000)}
         if self.shared:
             fields["shared"] = True

@@ -246,17 +246,19 @@ async def ask(call: Callable[[], T]) -> T:
     return await Call(call).start()
 
 
-async def ask_or_undo(call: Callable[[], T], undo: Callable[[], None]) -> T:
-    """Like ask, but if the task is cancelled, undo runs after call has succeeded."""
+async def ask_or_undo(call: Callable[[], T], undo: Callable[[], None], abort: Abort | None = None) -> T:
+    """Like ask, but if the task is cancelled, it sets abort, and undo runs after call has succeeded."""
     asked = Call(call)
 
     def undo_when_done() -> None:
-        with suppress(PawlError):
+        with suppress(AbortedError, PawlError):
             asked.result()
             undo()
 
     try:
         return await asked.start()
     except asyncio.CancelledError:
+        if abort:
+            abort.set()
         await clean_up(undo_when_done, hurry=True)
         raise

@@ -17,6 +17,7 @@ from .._rules.multi_wait import Lobby, Visit
 from .._runtime import clock, fanout, native
 from .._runtime.timers import ParallelTimers, Timers
 from .._runtime.warnings import Warnings
+from .holding import ClientHoldings
 
 CLOSE_FOR = 5.0
 STALLED_AFTER = 2.0  # After CLOSE_FOR, close continues until no release has succeeded for this long.
@@ -95,6 +96,7 @@ class Keeper:
         self.warnings = Warnings(lambda: waits or leases)
         self.deadlines = Timers(partial(_recover, self.skipped_exits, self.warnings))
         self.renewals = ParallelTimers()
+        self.holdings = ClientHoldings(self.deadlines, self.renewals)
 
         self.lobby = Lobby()  # guarded by lobby_mutex, which may be taken under a lease's mutex
         self.lobby_mutex = native.original("RLock")()

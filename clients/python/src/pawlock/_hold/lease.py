@@ -24,6 +24,7 @@ from .._errors import LockLostError, PawlError, UnavailableError, may_have_arriv
 from .._observe.events import AcquireEvents, LeaseEvents
 from .._requests.responses import GoneError
 from .._requests.server import DETACH, LAST_TIMEOUT, SINGLE_USE, Server
+from .._rules.holdings import Entry
 from .._rules.job_run import JobRun
 from .._rules.pace import Pace
 from .._rules.term import Term
@@ -32,6 +33,7 @@ from .._runtime.native import Event, green, original
 from .._sql.fence import Guard
 from .._values import Holder, Notice, notice_of
 from .held import Held
+from .holding import Holding
 from .keeper import Keeper, Runner
 from .lost_event import LostEvent
 from .resume_lock import ResumeLock
@@ -60,6 +62,7 @@ class Lease(Held):
     # CPython saves memory by sharing dict keys between instances, but only if they have fewer than 30
     # attributes. The slots keep __dict__ below that limit, and save 1 KB per lease.
     __slots__ = (
+        "_entry",
         "_events",
         "_exit_watches",
         "_job",
@@ -87,7 +90,7 @@ class Lease(Held):
         self,
         server: Server,
         keeper: Keeper,
-        key: str,
+        entry: Entry,
         grant: dict[str, Any],
         since: float,
         max_hold: float,
@@ -100,8 +103,9 @@ class Lease(Held):
         guards_rows: bool = False,
         resume_lock: ResumeLock | None = None,
         owner: task_leases.Owner | None = None,
-        is_rival: bool = False,
+        is_stranger: bool = False,
     ) -> None:
+        key = entry.key
         super().__init__(repr(key), key if guards_rows else None)
         self.key = key
         self.token = grant["token"]
@@ -111,19 +115,20 @@ class Lease(Held):
 
         self._server = server
         self._keeper = keeper
+        self._entry = entry
         self._handle = grant["handle"]
         self._resume_lock = resume_lock
         self._auto_renew = auto_renew
         self._shared = shared
         self._label = label
         self._resumed = resumed
-        self._is_rival = is_rival  # whether MemoryClient.occupy has acquired it
+        self._is_stranger = is_stranger  # whether MemoryClient.occupy has acquired it
         # SINGLE_USE tells the server that the claim's id will not be used again. A resumed lease can't
         # guarantee that, because another process generated the id.
         self._release_header = "" if resumed else SINGLE_USE
 
-        # Guards the fields below. Lock order: this mutex first, then that of keeper.deadlines or
-        # keeper.renewals.
+        # Guards the fields below. Lock order: this mutex first, then that of keeper.deadlines,
+        # keeper.renewals or keeper.holdings.
         self._mutex = original("RLock")()
         self._term = Term(since, grant["left_ms"], max_hold)
         self._pace = Pace(grant, since)
@@ -137,9 +142,12 @@ class Lease(Held):
         self._exit_watches: tuple[exits.Watch, ...] = ()
         self._on_end: Callable[[], None] | None = None
 
+        ttl = grant["left_ms"] / 1000
+        holding = Holding(server, self.token, ttl, not auto_renew, self._holder, self._renew_automatically)
         with self._mutex:
             self._schedule()
             keeper.leases.add(self)
+            keeper.holdings.attach(entry, holding)
         if owner:
             self._set_owner(owner)
 
@@ -182,7 +190,7 @@ class Lease(Held):
     def _lost_key(self) -> str | None:
         return None if self._term.loss_reason in ("", "closed") else self.key
 
-    def _lose(self, reason: str, why: str, warn: bool = True) -> None:
+    def _lose(self, reason: str, why: str, warn: bool = True, by_store: bool = False) -> None:
         with self._mutex:
             if not self._term.lose(reason, why):
                 return
@@ -194,6 +202,11 @@ class Lease(Held):
                 self._keeper.warnings.add(self._log_loss)
             elif self._events:
                 self._keeper.warnings.add(self._events.deliver)
+
+            if by_store:
+                self._keeper.holdings.lose(self._entry, reason == "forced", self._is_in_block())
+            else:
+                self._keeper.holdings.remove(self._entry)
 
             self._unschedule()
             self.lost.set()
@@ -293,7 +306,7 @@ class Lease(Held):
             # Only a GoneError from the store ends a lease before its deadline. After a release, ignore it,
             # because the release itself may have caused it.
             if isinstance(error, GoneError) and not self._term.released:
-                self._lose(error.reason, str(error))
+                self._lose(error.reason, str(error), by_store=True)
             self._pace.failed(str(error), clock.now())
             self._schedule()
 
@@ -376,6 +389,7 @@ class Lease(Held):
         with self._mutex:
             self._loss()  # Record an expiry now, because a released lease no longer expires.
             is_first_stop = self._term.stop()
+            self._keeper.holdings.remove(self._entry)
 
             if is_first_stop and to_release:
                 self._keeper.releasing.add(self)  # before _unschedule removes it from keeper.leases
@@ -711,7 +725,7 @@ class Lease(Held):
         with self._mutex:
             if self._term.released:
                 return
-            if self._is_rival:  # It simulates another process, for which a caller may wait.
+            if self._is_stranger:  # It simulates another process, for which a caller may wait.
                 return
 
             self._keeper.blocks[self] = Runner.current()

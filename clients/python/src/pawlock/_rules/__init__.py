@@ -2,6 +2,7 @@
 
 - attempts: what follows each response to an acquire
 - multi_wait: how a multi waits
+- holdings: when a lease may start beside its client's others
 - term: when a lease ends
 - pace: when a lease is renewed
 - job_run: whether the run of a once job counts

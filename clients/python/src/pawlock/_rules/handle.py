@@ -11,6 +11,7 @@ class Handle(NamedTuple):
     key: str
     token: int
     shared: bool
+    shares: int  # how many may hold the key at once, if the others each take one unit
     once: bool
     id: str
     ttl_ms: int
@@ -25,9 +26,9 @@ def parse(text: str) -> Handle:
             match json.loads(base64.urlsafe_b64decode(found[1] + "==")):
                 case {"k": str(key), "f": int(token), "w": int(weight), "c": int(capacity), **others}:
                     claim_id = str(others.get("i", ""))
-                    return Handle(
-                        key, token, weight != capacity, bool(others.get("e")), claim_id, _ttl_ms(others)
-                    )
+                    shares = capacity - weight + 1
+                    once = bool(others.get("e"))
+                    return Handle(key, token, weight != capacity, shares, once, claim_id, _ttl_ms(others))
     raise ValueError(
         "this is not the handle of a single lock: pass the handle from detach() or pawl acquire. "
         "If it has commas, resume each part"
