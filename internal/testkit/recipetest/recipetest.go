@@ -82,6 +82,7 @@ func recipes() []recipe {
 		{"Once", false, once()},
 		{"AskRelease", false, askRelease()},
 		{"ForceRelease", false, forceRelease()},
+		{"OwnHolder", false, ownHolder()},
 		{"Grace", false, grace()},
 		{"MaxHold", false, maxHold()},
 		{"Overload", false, overload()},
