@@ -117,7 +117,7 @@ func (w *waiter) outwait(l *Lease, wait *holdings.Wait[*claim]) (holdings.Action
 		for _, rival := range step.Ask {
 			rival.mu.Lock()
 			rival.askStore()
-			c.keeper.retryAfter(rival, holdings.AskEvery)
+			c.keeper.limitRenewals(rival, holdings.AskEvery)
 			rival.mu.Unlock()
 		}
 

@@ -300,6 +300,37 @@ func TestALostRequestDelaysTheNextCallerOnlyBriefly(t *testing.T) {
 	}
 }
 
+// The store takes one renewal at a time, as those of package record do for one key.
+func TestAHungRenewalOfARivalIsGivenUp(t *testing.T) {
+	for name, renewEvery := range map[string]time.Duration{"automatic": 0, "manual": -1} {
+		t.Run(name, func(t *testing.T) {
+			forgetful(t, func(s *forgetfulScene) {
+				old := acquire(s.T, s.With(pawl.Options{RenewEvery: renewEvery}).Mutex("k"))
+				s.force(old)
+				turn, swallow := make(chan struct{}, 1), swallowFirst()
+				s.onRenewal(old, true, func(ctx context.Context) error {
+					turn <- struct{}{}
+					defer func() { <-turn }()
+					return swallow(ctx)
+				})
+				s.gets(s.Context(), s.ReadLock("k").Acquire, 5*time.Second)
+			})
+		})
+	}
+}
+
+func TestASlowRenewalOfARivalCounts(t *testing.T) {
+	forgetful(t, func(s *forgetfulScene) {
+		old := acquire(s.T, s.Mutex("k"))
+		s.force(old)
+		s.onRenewal(old, true, func(ctx context.Context) error {
+			time.Sleep(4500 * time.Millisecond)
+			return ctx.Err()
+		})
+		s.gets(s.Context(), s.Mutex("k").TryAcquire, 4500*time.Millisecond)
+	})
+}
+
 func TestATryIsRefusedIfTheStoreSaysNothingAboutItsRival(t *testing.T) {
 	for name, lock := range map[string]func(*forgetfulScene) func(context.Context) (*pawl.Lease, error){
 		"try": func(s *forgetfulScene) func(context.Context) (*pawl.Lease, error) { return s.Mutex("k").TryAcquire },
