@@ -91,13 +91,14 @@ class Forgetful(Stage):
     def assert_waits(self):
         """Return when a withheld grant has looked at its rivals again, and keeps waiting."""
         seen = len(self.steps)
-        eventually(lambda: len(self.steps) > seen + 1 or None in self.steps[seen:])
+        eventually(lambda: len(self.steps) > seen + 1 or None in self.steps[max(seen - 1, 0) :])
         self.assertEqual(getattr(self.steps[-1], "do", None), "sleep")
 
     def start_behind(self, old, call):
         """Start call, and return its future when it has told old, and waits for that block."""
+        seen = len(self.steps)
         new = self.threads.submit(call)
-        eventually(lambda: old.lost.is_set() or new.done())
+        eventually(lambda: (old.lost.is_set() and self.steps[seen:]) or new.done())
         self.assertFalse(new.done())
         self.assert_waits()
         return new
@@ -218,7 +219,8 @@ class Asking(Forgetful):
         self.script("renew", (0, *DOWN))
         self.patch("pawlock._rules.pace.Pace.failed")  # The lease itself must not retry.
         new = self.threads.submit(self.lock.acquire)
-        eventually(lambda: self.sent["renew"])
+        eventually(lambda: self.sent["renew"] or new.done())
+        self.assertFalse(new.done())
         self.assert_waits()
         self.now = 1
         new.result(HUNG)
@@ -259,8 +261,9 @@ class Asking(Forgetful):
         self.client.mutex("k", auto_renew=False).acquire()
         looked = []
         self.answers["lock"] = lambda path: looked.append(path) or DOWN
-        self.threads.submit(self.lock.acquire)
-        eventually(lambda: looked)
+        new = self.threads.submit(self.lock.acquire)
+        eventually(lambda: looked or new.done())
+        self.assertFalse(new.done())
         self.assert_waits()
         self.now = 1
         eventually(lambda: len(looked) == 2)
