@@ -95,7 +95,9 @@ func (w *waiter) caller() holdings.Caller {
 	switch limits := w.lock.onceWait; {
 	case !w.waits:
 	case limits != nil:
-		caller.Wait = max(0, limits.Holder-w.waited())
+		if left := limits.Holder - w.waited(); left > holdings.TryLimit { // or a job would be skipped where a try succeeds
+			caller.Wait = left
+		}
 	default:
 		caller.Wait = never // the context ends the wait
 	}
@@ -117,7 +119,7 @@ func (w *waiter) outwait(l *Lease, wait *holdings.Wait[*claim]) (holdings.Action
 		for _, rival := range step.Ask {
 			rival.mu.Lock()
 			rival.askStore()
-			c.keeper.limitRenewals(rival, holdings.AskEvery)
+			c.keeper.expedite(rival, holdings.AskEvery)
 			rival.mu.Unlock()
 		}
 

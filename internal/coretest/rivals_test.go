@@ -331,11 +331,29 @@ func TestASlowRenewalOfARivalCounts(t *testing.T) {
 	})
 }
 
+func TestARivalOnASlowStoreOutlivesTheCallerThatDoubtedIt(t *testing.T) {
+	forgetful(t, func(s *forgetfulScene) {
+		old := acquire(s.T, s.With(pawl.Options{TTL: time.Minute}).Mutex("k"))
+		s.backend.OnAcquire = memory.New(nil).Acquire // it grants the key, while the first store keeps the old lease
+		s.onRenewal(old, true, func(ctx context.Context) error {
+			time.Sleep(6 * time.Second)
+			return ctx.Err()
+		})
+		if _, err := s.Mutex("k").TryAcquire(s.Context()); !errors.Is(err, pawl.ErrHeld) {
+			s.Errorf("got %v, want ErrHeld", err)
+		}
+		time.Sleep(2 * time.Minute)
+		if err := old.Check(0); err != nil {
+			s.Error(err)
+		}
+	})
+}
+
 func TestATryIsRefusedIfTheStoreSaysNothingAboutItsRival(t *testing.T) {
 	for name, lock := range map[string]func(*forgetfulScene) func(context.Context) (*pawl.Lease, error){
 		"try": func(s *forgetfulScene) func(context.Context) (*pawl.Lease, error) { return s.Mutex("k").TryAcquire },
-		"a job that does not wait for a holder": func(s *forgetfulScene) func(context.Context) (*pawl.Lease, error) {
-			return s.Once("k", time.Hour).LockWithin(pawl.OnceWait{Outage: time.Minute}).Acquire
+		"a job with a short limit for a holder": func(s *forgetfulScene) func(context.Context) (*pawl.Lease, error) {
+			return s.Once("k", time.Hour).LockWithin(pawl.OnceWait{Holder: time.Millisecond, Outage: time.Minute}).Acquire
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
