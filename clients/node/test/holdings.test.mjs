@@ -59,7 +59,7 @@ class Player {
 }
 
 for (const { name, only = "node", steps } of cases) {
-  if (only !== "node") continue;
+  if (!only.includes("node")) continue;
   test(name, () => {
     const player = new Player();
     for (const step of steps) player.play(step);

@@ -28,7 +28,8 @@ class Player:
         entry = self.entries[name] = Entry(step["key"], step.get("claim", name), step["capacity"] or math.inf)
         self.names[entry] = name
         rivals = self.holdings.add(entry)
-        caller = Caller(seconds(step["waitMs"]), step["resumes"], seconds(step["patienceMs"]))
+        limits = seconds(step["patienceMs"]), seconds(step.get("storeWaitMs", 0))
+        caller = Caller(seconds(step["waitMs"]), step["resumes"], *limits)
         self.waits[name] = Wait(entry, rivals, caller, self.now)
         return {"rivals": [self.names[rival.entry] for rival in rivals]}
 
@@ -66,7 +67,7 @@ class Player:
 
 class SharedCases(unittest.TestCase):
     def test_each_step_has_the_result_in_the_table(self):
-        cases = [case for case in TABLE["cases"] if case.get("only", "python") == "python"]
+        cases = [case for case in TABLE["cases"] if "python" in case.get("only", "python")]
         self.assertTrue(cases)
         for case in cases:
             with self.subTest(case["name"]):

@@ -145,6 +145,10 @@ class Caller(NamedTuple):
     # deadline such as asyncio.timeout, so its callers have no patience.
     patience: float = 0
 
+    # How long it waits for the store's word on a rival, if that is longer than wait. A wait that is shorter
+    # than a round trip must not fail where a try would succeed.
+    store_wait: float = TRY_LIMIT
+
 
 class Step(NamedTuple):
     """What to do while blocker, a rival, is neither confirmed nor stopped."""
@@ -174,7 +178,7 @@ class Wait:
             return None
 
         blocker = self._rivals[0].entry
-        limit = self._caller.wait or TRY_LIMIT
+        limit = self._limit_behind(blocker)
         if waited >= limit:
             return Step("refuse", blocker)
 
@@ -201,6 +205,13 @@ class Wait:
         if result == "failed" and self._caller.wait == 0:
             return "fail"
         return "start_over"
+
+    def _limit_behind(self, blocker: Entry) -> float:
+        if self._caller.wait == 0:
+            return TRY_LIMIT
+        if blocker.is_lost():
+            return self._caller.wait
+        return max(self._caller.wait, self._caller.store_wait)
 
     def _is_settled(self, rival: Rival, waited: float) -> bool:
         entry = rival.entry
