@@ -116,9 +116,9 @@ func (w *waiter) outwait(l *Lease, wait *holdings.Wait[*claim]) (holdings.Action
 			return holdings.Refuse, w.lock.refusal(step.Blocker.held())
 		}
 
+		c.askStore(step.Ask)
 		for _, rival := range step.Ask {
 			rival.mu.Lock()
-			rival.askStore()
 			c.keeper.expedite(rival, holdings.AskEvery)
 			rival.mu.Unlock()
 		}

@@ -475,6 +475,117 @@ func TestALateCopyInTheQueueDoesNotConfirmAManualRival(t *testing.T) {
 	})
 }
 
+// A tally counts the requests of a scene.
+type tally struct{ renewals, lookUps atomic.Int32 }
+
+// count counts the requests from now on, and delays each response to a renewal or a look-up.
+func (s *forgetfulScene) count(renewal, lookUp time.Duration) *tally {
+	n := new(tally)
+	s.backend.After = func(_ context.Context, op backendtest.Op) error {
+		switch op {
+		case backendtest.Renew:
+			n.renewals.Add(1)
+			time.Sleep(renewal)
+		case backendtest.Inspect:
+			n.lookUps.Add(1)
+			time.Sleep(lookUp)
+		}
+		return nil
+	}
+	return n
+}
+
+func TestWaitersShareTheRequestsAboutTheirRivals(t *testing.T) {
+	const permits = 50
+	for name, renewEvery := range map[string]time.Duration{"automatic": 0, "manual": -1} {
+		t.Run(name, func(t *testing.T) {
+			forgetful(t, func(s *forgetfulScene) {
+				lock := s.With(pawl.Options{RenewEvery: renewEvery}).Semaphore("k", permits)
+				for range permits {
+					acquire(s.T, lock)
+				}
+				s.lose()
+				n := s.count(100*time.Millisecond, 10*time.Millisecond)
+
+				var all sync.WaitGroup
+				for range permits {
+					all.Go(func() {
+						if _, err := lock.Acquire(after(s.T, 3*time.Second)); err != nil {
+							s.Error(err)
+						}
+					})
+					time.Sleep(time.Millisecond)
+				}
+				all.Wait()
+
+				// Each old lease is renewed once. A new one is renewed early in its wait, again for all waiters
+				// that came during that request, and at the end.
+				if n.renewals.Load() > 4*permits || n.lookUps.Load() > 2 {
+					s.Errorf("got %d renewals and %d look-ups, want at most %d and 2", n.renewals.Load(), n.lookUps.Load(), 4*permits)
+				}
+			})
+		})
+	}
+}
+
+func TestOneLookUpAnswersForAllManualRivals(t *testing.T) {
+	forgetful(t, func(s *forgetfulScene) {
+		lock := s.With(pawl.Options{RenewEvery: -1}).Semaphore("k", 50)
+		for range 49 {
+			acquire(s.T, lock)
+		}
+		s.force(acquire(s.T, lock))
+		n := s.count(0, 10*time.Millisecond)
+		s.gets(s.Context(), lock.TryAcquire, 10*time.Millisecond)
+		if n.renewals.Load() > 3 || n.lookUps.Load() != 1 { // one renewal of the forced lease, and two of the new one
+			s.Errorf("got %d renewals and %d look-ups, want at most 3 and 1", n.renewals.Load(), n.lookUps.Load())
+		}
+	})
+}
+
+func TestALookUpFromBeforeTheLossConfirmsNothing(t *testing.T) {
+	forgetful(t, func(s *forgetfulScene) {
+		lock := s.With(pawl.Options{RenewEvery: -1}).Semaphore("k", 2)
+		old := acquire(s.T, lock)
+		s.force(acquire(s.T, lock))
+		s.count(0, 100*time.Millisecond)
+		go lock.TryAcquire(s.Context()) // its look-up finds old
+		time.Sleep(50 * time.Millisecond)
+
+		s.force(old)
+		s.gets(s.Context(), lock.TryAcquire, 150*time.Millisecond)
+		if old.Valid() {
+			s.Error("the old lease is still valid")
+		}
+	})
+}
+
+func TestATryOutlastsALostOrSlowRequestAboutAManualRival(t *testing.T) {
+	slow := func(context.Context) error { time.Sleep(2 * time.Second); return nil }
+	for name, c := range map[string]struct {
+		op   backendtest.Op
+		hook func(context.Context) error
+		want time.Duration
+	}{
+		"lost look-up": {backendtest.Inspect, swallowFirst(), time.Second},
+		"slow look-up": {backendtest.Inspect, slow, 3 * time.Second},
+		"lost renewal": {backendtest.Renew, swallowFirst(), time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forgetful(t, func(s *forgetfulScene) {
+				s.force(acquire(s.T, s.With(pawl.Options{RenewEvery: -1}).Mutex("k")))
+				s.backend.Before = func(ctx context.Context, op backendtest.Op) error {
+					if op != c.op {
+						return nil
+					}
+					return c.hook(ctx)
+				}
+				s.gets(s.Context(), s.Mutex("k").TryAcquire, c.want)
+			})
+		})
+	}
+}
+
 // A hook on the store's client puts each tenant's key in another place.
 func TestLeasesThatTheStoreConfirmsAreAllHeld(t *testing.T) {
 	type tenant struct{}
