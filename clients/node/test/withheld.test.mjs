@@ -186,7 +186,42 @@ test("the other permits of a semaphore stay valid, and a manual one is not exten
   s.sent = [];
   assert.deepEqual(await outcomeAfter(s, lock.acquire()), ["done", 0]);
   assert.deepEqual([lost.signal.aborted, healthy.signal.aborted], [true, false]);
-  assert.deepEqual(s.log(), ["acquire", "lock", "lock", "renew 1", "renew 3"]);
+  assert.deepEqual(s.log(), ["acquire", "lock", "renew 1", "renew 3"]);
+});
+
+test("callers that come during a look-up share the next one", async (t) => {
+  const s = granting(t);
+  const lock = s.client.semaphore("k", 20, { autoRenew: false });
+  await Promise.all(times(20, () => lock.acquire()));
+  const lookUps = () => s.log().filter((name) => name === "lock").length;
+  s.lose([1, 2, 3], "forced");
+  s.intercept = failOnly("lock", "silence");
+  const calls = [];
+  for (let i = 0; i < 3; i++) {
+    calls.push(lock.acquire());
+    await s.pass(10);
+  }
+  assert.equal(lookUps(), 1);
+
+  s.intercept = undefined;
+  s.open[0].answer(200, { holders: s.held().map((token) => ({ token })) });
+  assert.deepEqual([await outcomeAfter(s, Promise.all(calls)), lookUps()], [["done", 30], 2]);
+});
+
+test("a look-up that hangs is repeated after a second", async (t) => {
+  const s = granting(t);
+  await s.client.mutex("k", { autoRenew: false }).acquire();
+  s.intercept = (r) => (r.op === "lock" && s.now === 0 ? "silence" : undefined);
+  assert.deepEqual(await outcomeAfter(s, mutex(s.client).acquire(), 2000), ["done", 1000]);
+});
+
+test("taking all permits again renews each lost one once", async (t) => {
+  const s = granting(t);
+  const lock = s.client.semaphore("k", 10);
+  await Promise.all(times(10, () => lock.acquire()));
+  s.lose();
+  for (let i = 0; i < 10; i++) await lock.acquire();
+  assert.equal(s.log().filter((name) => name.startsWith("renew")).length, 11);
 });
 
 test("callers that come together share the requests about their rivals", async (t) => {

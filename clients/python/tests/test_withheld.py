@@ -257,6 +257,62 @@ class Asking(Forgetful):
         old.check()
         self.assertEqual(self.handles("renew"), ["2"])
 
+    def test_one_look_up_answers_for_all_manual_rivals(self):
+        permits, looked = self.client.semaphore("k", 20, auto_renew=False), []
+        leases = [permits.acquire() for _ in range(20)]
+        self.answers["lock"] = lambda path: looked.append(path) or self.list_holders(path)
+        self.lose("7", "forced")
+        permits.acquire()
+        self.assertEqual((len(looked), self.handles("renew")), (1, ["7", "21"]))
+        self.assertEqual([lease.token for lease in leases if lease.lost.is_set()], [7])
+
+    def test_a_look_up_from_before_the_grant_confirms_nothing(self):
+        old, readers = self.client.mutex("k", auto_renew=False).acquire(), self.client.read_lock("k")
+        looked, may_respond = [], threading.Event()
+
+        def respond_late(path):
+            looked.append(response := self.list_holders(path))
+            may_respond.wait(HUNG)
+            return response
+
+        self.answers["lock"] = respond_late
+        self.addCleanup(may_respond.set)
+        self.threads.submit(readers.acquire)
+        eventually(lambda: looked)
+        self.lose("1")
+        second = self.threads.submit(lambda: (readers.acquire(), old.lost.is_set()))
+        eventually(lambda: "2" in self.handles("renew"))
+        self.assert_waits()
+        self.assertEqual(len(looked), 1)
+
+        may_respond.set()
+        self.assertTrue(second.result(HUNG)[1])
+
+    def test_a_look_up_that_hangs_is_repeated_after_a_second(self):
+        self.client.mutex("k", auto_renew=False).acquire()
+        looked, may_respond = [], threading.Event()
+
+        def hang_once(path):
+            looked.append(path)
+            if len(looked) == 1:
+                may_respond.wait(2 * HUNG)
+            return self.list_holders(path)
+
+        self.answers["lock"] = hang_once
+        self.addCleanup(may_respond.set)
+        new = self.threads.submit(self.lock.acquire)
+        eventually(lambda: looked)
+        self.now = 1
+        new.result(HUNG).check()
+
+    def test_taking_all_permits_again_renews_each_lost_one_once(self):
+        permits = self.client.semaphore("k", 10)
+        for lease in [permits.acquire() for _ in range(10)]:
+            self.lose(str(lease.token))
+        for _ in range(10):
+            permits.acquire()
+        self.assertEqual(sorted(map(int, self.handles("renew"))), list(range(1, 12)))
+
     def test_a_failed_look_up_extends_nothing(self):
         self.client.mutex("k", auto_renew=False).acquire()
         looked = []

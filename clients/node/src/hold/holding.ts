@@ -80,6 +80,10 @@ export class Holding {
     const marginMs = this.#holdings.lose(this.#entry, { forced: reason === "forced", working, ttlMs: this.#ttlMs });
     if (marginMs === 0 || timeoutsAreFake()) return this.remove(); // A fake timer might never end the margin.
 
+    // No caller waits for a lease outside a run. If it stayed listed, each new permit of a semaphore would find no room, and
+    // would ask about all the others.
+    if (!working) return this.remove();
+
     this.#marginTimer = setTimeout(() => this.remove(), marginMs).unref();
     this.#notify();
   }

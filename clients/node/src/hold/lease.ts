@@ -15,7 +15,7 @@ import type { Answers, Grant, Handle, Requests } from "../store/store.js";
 import type { Dialect, Holder, Lease, Notice, Transaction } from "../types.js";
 import type { Holding } from "./holding.js";
 import type { Keeper } from "./keeper.js";
-import { isListed } from "./look-up.js";
+import type { LookUps } from "./look-up.js";
 import { type FailedRelease, Release } from "./release.js";
 import type { ResumeLock } from "./resume-lock.js";
 
@@ -25,6 +25,7 @@ const TICK = 500; // Timers stop during system suspend, so a lease checks the cl
 interface Owner {
   readonly server: Server;
   readonly keeper: Keeper;
+  readonly lookUps: LookUps;
 }
 
 /** What is fixed for one lease. */
@@ -61,6 +62,7 @@ export class RenewedLease implements Lease {
 
   readonly #server: Server;
   readonly #keeper: Keeper;
+  readonly #lookUps: LookUps;
   readonly #handle: Handle;
   readonly #options: LeaseOptions;
   readonly #holding: Holding;
@@ -102,6 +104,7 @@ export class RenewedLease implements Lease {
     this.token = grant.token;
     this.#server = server;
     this.#keeper = keeper;
+    this.#lookUps = owner.lookUps;
     this.#handle = grant.handle;
     this.#options = options;
     this.#holding = holding;
@@ -389,7 +392,7 @@ export class RenewedLease implements Lease {
     if (this.#detectLoss() || this.#released) return;
 
     const { doubt } = this.#holding;
-    const listed = await isListed(this.#server, this.key, this.#handle, this.token);
+    const listed = await this.#lookUps.isListed(this.key, this.#handle, this.token);
     if (listed === undefined || this.#term.lossError || this.#released) return;
 
     if (listed) this.#holding.confirm(doubt);

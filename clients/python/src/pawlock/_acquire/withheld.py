@@ -87,8 +87,7 @@ class Withheld:
             if step.do == "refuse":
                 return Rejection(self._held_error(step.blocker), starts_over=False)
 
-            for rival in step.ask:
-                self._holdings.ask_soon(rival)
+            self._holdings.ask_soon(*step.ask)
             abort.wait(min(poll, step.longest))
             poll = min(2 * poll, LONGEST_POLL)
             self._raise_if_stopped(abort)
