@@ -43,6 +43,7 @@ func (w *waiter) withoutRivals(get func() (*Lease, error)) (*Lease, error) {
 			return l, nil
 		}
 
+		w.askAboutLaterLocks()
 		action, err := w.outwait(l, wait)
 		if action == holdings.Deliver {
 			return l, nil
@@ -92,6 +93,10 @@ func (w *waiter) addHolding(l *Lease) *holdings.Wait[*claim] {
 // caller describes w to the wait for its rivals.
 func (w *waiter) caller() holdings.Caller {
 	caller := holdings.Caller{Patience: timeLeft(w.ctx) / 2, Resumes: w.lock.resumed}
+	if w.multi != nil {
+		caller.Patience = w.multi.rivals.sharePatience(caller.Patience, w.lock.client.now().At)
+	}
+
 	switch limits := w.lock.onceWait; {
 	case !w.waits:
 	case limits != nil:
@@ -102,6 +107,52 @@ func (w *waiter) caller() holdings.Caller {
 		caller.Wait = never // the context ends the wait
 	}
 	return caller
+}
+
+// multiRivals lets the locks of one call of a [Multi] wait for their rivals together. Nothing is taken after
+// its mutex.
+type multiRivals struct {
+	mu           sync.Mutex
+	patientUntil time.Duration // guarded by mu: 0 until a lock has had rivals
+	askAt        time.Duration // guarded by mu: when the store may next be asked about the later locks
+}
+
+// sharePatience returns what is left of the patience of the first lock that had rivals.
+func (m *multiRivals) sharePatience(patience, now time.Duration) time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.patientUntil == 0 {
+		m.patientUntil = now + patience
+	}
+	return max(0, m.patientUntil-now)
+}
+
+// takeTurnToAsk reports true at most once in holdings.AskEvery.
+func (m *multiRivals) takeTurnToAsk(now time.Duration) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if now < m.askAt {
+		return false
+	}
+	m.askAt = now + holdings.AskEvery
+	return true
+}
+
+// askAboutLaterLocks asks the store about the leases that are in the way of the remaining locks of w's Multi. A
+// store that has lost one key has probably lost those too. Their holders are then told now, and their margins
+// run together instead of one after another.
+func (w *waiter) askAboutLaterLocks() {
+	c := w.lock.client
+	if w.multi == nil || !w.multi.rivals.takeTurnToAsk(c.now().At) {
+		return
+	}
+	for _, l := range w.multi.later {
+		claim := l.claim(w.waits)
+		c.holdings.mu.Lock()
+		inTheWay := c.holdings.listed.InTheWay(&claim)
+		c.holdings.mu.Unlock()
+		c.askStore(inTheWay)
+	}
 }
 
 // outwait waits for the rivals of l. It returns what follows, and the caller's error unless that is Deliver.

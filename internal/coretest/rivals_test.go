@@ -40,8 +40,10 @@ func forgetful(t *testing.T, f func(s *forgetfulScene)) {
 }
 
 // lose deletes the holders of "k", without a notice.
-func (s *forgetfulScene) lose() {
-	state, _ := s.backend.Backend.Inspect(s.Context(), "k", driver.Query{Limit: 100})
+func (s *forgetfulScene) lose() { s.loseKey("k") }
+
+func (s *forgetfulScene) loseKey(key string) {
+	state, _ := s.backend.Backend.Inspect(s.Context(), key, driver.Query{Limit: 100})
 	for _, h := range state.Holders {
 		if h.Held {
 			_ = s.backend.Backend.Release(s.Context(), h.Claim)
@@ -166,6 +168,74 @@ func TestAForgottenLeaseTakesHalfOfTheCallersTime(t *testing.T) {
 		acquire(s.T, s.Mutex("k"))
 		s.lose()
 		s.gets(after(s.T, 300*time.Millisecond), s.ReadLock("k").Acquire, 150*time.Millisecond)
+	})
+}
+
+func TestAMultiWaitsOnceForTheRivalsOfAllItsKeys(t *testing.T) {
+	for name, c := range map[string]struct {
+		keys  int
+		get   func(*pawl.Multi, context.Context) (pawl.MultiLease, error)
+		opts  pawl.Options
+		limit time.Duration
+		want  time.Duration
+	}{
+		"try":                      {20, (*pawl.Multi).TryAcquire, pawl.Options{}, time.Hour, time.Second},
+		"try behind manual leases": {20, (*pawl.Multi).TryAcquire, pawl.Options{RenewEvery: -1}, time.Hour, time.Second},
+		"try with a deadline":      {20, (*pawl.Multi).TryAcquire, pawl.Options{}, time.Second, 500 * time.Millisecond},
+		"wait for many keys":       {300, (*pawl.Multi).Acquire, pawl.Options{}, time.Hour, time.Second},
+		"wait with a deadline":     {300, (*pawl.Multi).Acquire, pawl.Options{}, time.Second, 500 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forgetful(t, func(s *forgetfulScene) {
+				var locks []*pawl.Lock
+				var old pawl.MultiLease
+				for i := range c.keys {
+					locks = append(locks, s.With(c.opts).Mutex(fmt.Sprint("k", i)))
+					old = append(old, acquire(s.T, locks[i]))
+					s.loseKey(old[i].Key())
+				}
+				time.Sleep(time.Second) // a waiter no longer expects a hand-over
+				n := s.count(0, 0)
+
+				start := time.Now()
+				_, err := c.get(s.Multi(locks...), after(s.T, c.limit))
+				if took := time.Since(start); err != nil || took != c.want || slices.ContainsFunc(old, (*pawl.Lease).Valid) {
+					s.Errorf("got %v after %v, want the locks after %v, and no valid old lease", err, took, c.want)
+				}
+				if got := int(n.renewals.Load() + n.lookUps.Load()); got > 5*c.keys {
+					s.Errorf("got %d renewals and look-ups, want at most 5 for each key", got)
+				}
+			})
+		})
+	}
+}
+
+func TestAMultiAsksOnceAboutTheLeasesInItsWay(t *testing.T) {
+	forgetful(t, func(s *forgetfulScene) {
+		var locks []*pawl.Lock
+		for _, key := range []string{"a", "b", "c"} {
+			locks = append(locks, s.Mutex(key))
+			acquire(s.T, s.Mutex(key))
+			s.loseKey(key)
+		}
+		fits, blocks := acquire(s.T, s.ReadLock("y")), acquire(s.T, s.Mutex("z"))
+		var ofFits, ofBlocks atomic.Int32
+		s.backend.OnRenew = func(ctx context.Context, c driver.Claim) (driver.Grant, error) {
+			switch c.ID {
+			case fits.ID():
+				ofFits.Add(1)
+			case blocks.ID():
+				ofBlocks.Add(1)
+			default:
+				time.Sleep(time.Millisecond)
+			}
+			return s.backend.Backend.Renew(ctx, c)
+		}
+
+		_, err := s.Multi(append(locks, s.ReadLock("y"), s.Mutex("z"))...).TryAcquire(after(s.T, time.Second))
+		if !errors.Is(err, pawl.ErrHeld) || ofFits.Load() != 0 || ofBlocks.Load() != 1 {
+			s.Errorf("got %v after %d and %d renewals, want ErrHeld after 0 and 1", err, ofFits.Load(), ofBlocks.Load())
+		}
 	})
 }
 
