@@ -28,6 +28,7 @@ type clientHoldings struct {
 type holding struct {
 	entry   holdings.Entry[*claim]
 	changed chan struct{} // closed at the entry's next change; nil unless a new lease waits for that
+	freshAt time.Duration // when a new lease may next have the claim renewed
 }
 
 // withoutRivals returns a lease from get that conflicts with no other work of this client. It calls get again
@@ -159,7 +160,8 @@ func (w *waiter) askAboutLaterLocks() {
 func (w *waiter) outwait(l *Lease, wait *holdings.Wait[*claim]) (holdings.Action, error) {
 	c := w.lock.client
 	for {
-		step, changed := c.holdings.next(wait, c.now().At)
+		now := c.now().At
+		step, changed := c.holdings.next(wait, now)
 		switch step.Do {
 		case holdings.Renew:
 			return w.confirm(l, wait)
@@ -167,8 +169,10 @@ func (w *waiter) outwait(l *Lease, wait *holdings.Wait[*claim]) (holdings.Action
 			return holdings.Refuse, w.lock.refusal(step.Blocker.held())
 		}
 
-		c.askStore(step.Ask)
-		for _, rival := range step.Ask {
+		fresh, repeated := c.holdings.splitRepeated(step.Ask, now)
+		c.askStore(fresh)
+		c.lookUps.ask(repeated)
+		for _, rival := range fresh {
 			rival.mu.Lock()
 			c.keeper.expedite(rival, holdings.AskEvery)
 			rival.mu.Unlock()
@@ -203,6 +207,24 @@ func (h *clientHoldings) next(wait *holdings.Wait[*claim], now time.Duration) (h
 		step.Blocker.changed = make(chan struct{})
 	}
 	return step, step.Blocker.changed
+}
+
+// splitRepeated separates the rivals that were renewed for a new lease within holdings.AskEvery. One look-up
+// serves those. Otherwise each caller that refills a lost semaphore would renew all permits before its own.
+func (h *clientHoldings) splitRepeated(rivals []*claim, now time.Duration) (fresh, repeated []*claim) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, k := range rivals {
+		if now < k.freshAt {
+			repeated = append(repeated, k)
+			continue
+		}
+		fresh = append(fresh, k)
+		if automatic := k.client.opts.RenewEvery >= 0; automatic {
+			k.freshAt = now + holdings.AskEvery
+		}
+	}
+	return fresh, repeated
 }
 
 // held returns the HeldError for a caller that has k as a rival.

@@ -567,15 +567,26 @@ func (s *forgetfulScene) count(renewal, lookUp time.Duration) *tally {
 
 func TestWaitersShareTheRequestsAboutTheirRivals(t *testing.T) {
 	const permits = 50
-	for name, renewEvery := range map[string]time.Duration{"automatic": 0, "manual": -1} {
+	for name, c := range map[string]struct {
+		renewEvery      time.Duration
+		renewal, lookUp time.Duration // the latencies
+		apart           time.Duration // the time between two waiters
+		lookUps         int32
+	}{
+		"automatic, in a burst":  {0, 100 * time.Millisecond, 10 * time.Millisecond, time.Millisecond, 10},
+		"automatic, one by one":  {0, time.Millisecond, time.Millisecond, 5 * time.Millisecond, permits},
+		"automatic, overlapping": {0, 7 * time.Millisecond, 7 * time.Millisecond, 5 * time.Millisecond, permits},
+		"manual, in a burst":     {-1, 100 * time.Millisecond, 10 * time.Millisecond, time.Millisecond, 10},
+		"manual, one by one":     {-1, time.Millisecond, time.Millisecond, 5 * time.Millisecond, permits},
+	} {
 		t.Run(name, func(t *testing.T) {
 			forgetful(t, func(s *forgetfulScene) {
-				lock := s.With(pawl.Options{RenewEvery: renewEvery}).Semaphore("k", permits)
+				lock := s.With(pawl.Options{RenewEvery: c.renewEvery}).Semaphore("k", permits)
 				for range permits {
 					acquire(s.T, lock)
 				}
 				s.lose()
-				n := s.count(100*time.Millisecond, 10*time.Millisecond)
+				n := s.count(c.renewal, c.lookUp)
 
 				var all sync.WaitGroup
 				for range permits {
@@ -584,14 +595,14 @@ func TestWaitersShareTheRequestsAboutTheirRivals(t *testing.T) {
 							s.Error(err)
 						}
 					})
-					time.Sleep(time.Millisecond)
+					time.Sleep(c.apart)
 				}
 				all.Wait()
 
-				// Each old lease is renewed once. A new one is renewed early in its wait, again for all waiters
-				// that came during that request, and at the end.
-				if n.renewals.Load() > 4*permits || n.lookUps.Load() > 2 {
-					s.Errorf("got %d renewals and %d look-ups, want at most %d and 2", n.renewals.Load(), n.lookUps.Load(), 4*permits)
+				// An old lease is renewed for the first waiter, and again if a look-up misses it meanwhile. A new one
+				// is renewed early in its wait, and at the end.
+				if n.renewals.Load() > 4*permits || n.lookUps.Load() > c.lookUps {
+					s.Errorf("got %d renewals and %d look-ups, want at most %d and %d", n.renewals.Load(), n.lookUps.Load(), 4*permits, c.lookUps)
 				}
 			})
 		})

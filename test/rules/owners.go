@@ -18,7 +18,7 @@ var owners = []owner{
 	{".", "handover.go", []string{"head", "waiters", "since", "streak", "timerSet", "headGaveUp"}, nil, "keeps the client's queues"},
 	{".", "releasestate.go", []string{"nothingToRelease", "releasing", "unconfirmed", "confirmedResult"}, nil, "knows whether a release is owed"},
 	{".", "keeper.go", []string{"due", "slotUntil", "slotSince", "awaited", "freeSlot", "renewals"}, nil, "schedules renewals"},
-	{".", "rivals.go", []string{"holdings", "entry", "changed"}, nil, "keeps the client's holdings"},
+	{".", "rivals.go", []string{"holdings", "entry", "changed", "freshAt"}, nil, "keeps the client's holdings"},
 	{"cmd/pawl", "config.go", []string{"configFile", "profile", "values", "selectedProfile", "hasProfiles"}, nil, "keeps the settings"},
 	{"cmd/pawl", "storechoice.go", []string{"urls", "environmentMistake", "useStoreOfLock"}, nil, "chooses the store"},
 	{"serve", "health.go", []string{"checkedAt", "ready", "fastest", "unpaused"}, nil, "knows whether the store responds"},
