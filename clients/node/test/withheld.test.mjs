@@ -139,6 +139,14 @@ for (const [ttlMs, marginMs] of [[30_000, 1000], [3000, 300]]) {
   });
 }
 
+test("a multi that takes its keys in order waits for one margin", async (t) => {
+  const s = granting(t);
+  const all = s.client.multi(["a", "b", "c"].map((key) => s.client.mutex(key)), { waitMs: 0 });
+  await startWork(s, all);
+  s.lose();
+  assert.deepEqual(await outcomeAfter(s, all.acquire(), 4000), ["done", 1000]);
+});
+
 test("under fake timers, hung work gets no margin", async (t) => {
   const s = granting(t);
   t.mock.method(packageTimers, "timeoutsAreFake", () => true);

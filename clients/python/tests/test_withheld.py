@@ -148,6 +148,17 @@ class LostRival(Forgetful):
         self.now = 1
         new.result(HUNG).check()
 
+    def test_a_multi_that_takes_its_keys_in_order_waits_for_one_margin(self):
+        locks = [self.client.mutex(key, wait=0) for key in "abc"]
+        old = [self.lost_block(lock) for lock in locks]
+        ask = ClientHoldings.ask_soon
+        with mock.patch.object(ClientHoldings, "ask_soon", autospec=True, side_effect=ask) as asked:
+            new = self.start_behind(old[0], self.client.multi(*locks).acquire)
+        self.assertEqual({entry.key for call in asked.call_args_list for entry in call.args[1:]}, set("abc"))
+        eventually(lambda: all(lease.lost.is_set() for lease in old))
+        self.now = 1
+        new.result(HUNG).check()
+
     def test_a_block_that_was_told_earlier_is_awaited_too(self):
         old = self.lost_block()
         self.assertRaises(LockLostError, old.renew)
@@ -277,8 +288,9 @@ class Asking(Forgetful):
 
         self.answers["lock"] = respond_late
         self.addCleanup(may_respond.set)
-        self.threads.submit(readers.acquire)
-        eventually(lambda: looked)
+        first = self.threads.submit(readers.acquire)
+        eventually(lambda: looked or first.done())
+        self.assertFalse(first.done())
         self.lose("1")
         second = self.threads.submit(lambda: (readers.acquire(), old.lost.is_set()))
         eventually(lambda: "2" in self.handles("renew"))
@@ -301,9 +313,10 @@ class Asking(Forgetful):
         self.answers["lock"] = hang_once
         self.addCleanup(may_respond.set)
         new = self.threads.submit(self.lock.acquire)
-        eventually(lambda: looked)
+        eventually(lambda: looked or new.done())
         self.now = 1
         new.result(HUNG).check()
+        self.assertEqual(len(looked), 2)
 
     def test_taking_all_permits_again_renews_each_lost_one_once(self):
         permits = self.client.semaphore("k", 10)

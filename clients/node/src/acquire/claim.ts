@@ -39,6 +39,8 @@ export interface Waiting {
   readonly urgent?: boolean;
   /** The claim sends a single request, and its caller decides what follows an error. */
   readonly isProbe?: boolean;
+  /** Called when a grant is withheld. */
+  readonly onRivals?: () => void;
 }
 
 /**
@@ -117,6 +119,7 @@ export class Claim {
         const granted = await this.#retryUntilGranted(outage, signal);
         if (!(granted instanceof WithheldGrant)) return granted;
 
+        this.waiting.onRivals?.();
         const lease = await this.#outwaitRivals(granted, signal);
         if (lease) return lease;
       }

@@ -74,6 +74,7 @@ class Claim:
         events: AcquireEvents | None = None,
         owner: task_leases.Owner | None = None,
         retries: bool = True,  # If it is false, the first UnavailableError is final.
+        on_rivals: Callable[[], None] | None = None,  # called when a grant is withheld. It must not block.
     ) -> None:
         session = spec.session
         self._shortcut = session.shortcut(spec.key, wait)
@@ -89,6 +90,7 @@ class Claim:
         self._fields = spec.fields(self._keeper.label)
         self._owner = owner
         self._retries = retries
+        self._on_rivals = on_rivals
 
         limits = Limits(
             began=began,
@@ -177,6 +179,8 @@ class Claim:
         self._entry = entry = Entry(self._key, outcome["handle"], self._spec.shares)
         rivals = [] if self._spec.is_stranger else self._keeper.holdings.add(entry)
         if rivals:
+            if self._on_rivals:
+                self._on_rivals()
             caller = Caller(wait=max(self._attempts.ends_at - clock.now(), 0))
             renew = partial(self._renew, outcome["handle"])
             return Withheld(self._server, self._keeper, entry, rivals, Grant(since, outcome), caller, renew)

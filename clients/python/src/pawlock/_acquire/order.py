@@ -1,6 +1,7 @@
 """One lock in one call of acquire."""
 
 import math
+from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from types import FrameType
 
@@ -66,12 +67,13 @@ class Order:
         limit: float = math.inf,
         outage_wait: float = 0,
         retries: bool = True,
+        on_rivals: Callable[[], None] | None = None,
     ) -> Claim:
         """Create a claim for a multi. It waits for the rest of the wait, but at most for limit."""
         wait = min(self._left(), limit)
         outage_wait = max(wait, outage_wait)
         wait = 0 if self._enclosing else wait
-        return Claim(self.spec, wait, outage_wait, self.abort, clock.now(), events, None, retries)
+        return Claim(self.spec, wait, outage_wait, self.abort, clock.now(), events, None, retries, on_rivals)
 
     def explaining(self) -> AbstractContextManager[None]:
         """Turn the failed try of a nested read lock into DeadlockError."""

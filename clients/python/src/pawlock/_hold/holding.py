@@ -2,7 +2,7 @@
 
 import math
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -58,7 +58,7 @@ class ClientHoldings:
                 return
             self._holdings[entry] = holding
 
-        if entry.doubts:  # A new lease may have asked too early.
+        if entry.is_in_doubt():  # A new lease may have asked too early.
             self.ask_soon(entry)
 
     def remove(self, entry: Entry) -> None:
@@ -106,7 +106,7 @@ class ClientHoldings:
         with self._mutex:
             for entry in entries:
                 holding = self._holdings.get(entry)
-                if holding is None or not entry.is_in_doubt() or _is_recent(holding.asked_at):
+                if holding is None or _is_recent(holding.asked_at):
                     continue
 
                 holding.asked_at = clock.now()
@@ -120,6 +120,12 @@ class ClientHoldings:
             self._look_up_soon(key)
         for entry, holding in to_renew:
             self._start(partial(self._renew, entry, holding))
+
+    def ask_about_keys(self, keys: Iterable[str]) -> None:
+        """Ask the store about all leases on keys, although no new lease waits for them yet."""
+        with self._mutex:
+            entries = [entry for key in keys for entry in self._listed.on_key(key)]
+        self.ask_soon(*entries)
 
     def _start(self, call: Callable[[], None]) -> None:
         def run() -> None:
@@ -181,7 +187,7 @@ class ClientHoldings:
             holding.asked_at = -math.inf
             if is_in_store:
                 entry.confirm(doubts)
-            return entry.doubts > doubts
+            return entry.doubts > doubts and entry.is_in_doubt()
 
     def _remove_if_abandoned(self, entry: Entry, holding: Holding) -> bool:
         """Report whether a lease has ended. It may not have said so, if a signal interrupted its release."""
