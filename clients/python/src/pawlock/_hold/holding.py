@@ -173,11 +173,11 @@ class ClientHoldings:
 
         again = []
         for entry, holding in live:
-            is_in_store = tokens is not None and holding.token in tokens and holding.token not in repeated
-            if tokens is not None and not is_in_store:
-                # The list may be truncated, and only a renewal reports why a lease was lost.
+            # The list may be truncated, and only a renewal reports why a lease was lost.
+            is_unlisted = tokens is not None and holding.token not in tokens
+            if is_unlisted or holding.token in repeated:
                 self._start(partial(self._renew, entry, holding))
-            elif self._record(entry, holding, doubts[entry], is_in_store):
+            elif self._record(entry, holding, doubts[entry], is_in_store=tokens is not None):
                 again.append(entry)
         self.ask_soon(*again)
 
