@@ -166,6 +166,7 @@ func TestTheListKeepsItsPlaceWhileALockIsOpen(t *testing.T) {
 		s.hold(t, fmt.Sprintf("order/%03d", i+1), "web:1", time.Hour)
 	}
 	p := s.open(t, "", 1)
+	p.see("in memory, read only") // this line arrives by itself, and moves the list down
 	p.press("Show 100 more")
 	p.see("order/180")
 	place := p.get(`(document.querySelector('a[title="order/180"]').scrollIntoView(), scrollY)`)
