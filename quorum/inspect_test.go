@@ -50,6 +50,33 @@ func TestAClaimThatWasReleasedIsNotSeen(t *testing.T) {
 	})
 }
 
+// The last node grants after the election, with a value of its own. It then responds to Inspect before
+// the node whose value became the token.
+func TestInspectShowsTheHoldersTokenIfTheNodesGrantedDifferentValues(t *testing.T) {
+	for name, late := range map[string]uint64{"higher": 600_000, "lower": 200_000} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 3)
+				for i, ahead := range []uint64{200_000, 400_000, late} {
+					c.servers[i].raise(t, "k", ahead)
+				}
+				p, q := c.process(t, nil), c.process(t, nil)
+				c.servers[2].jitter(20 * ms)
+				claim := p.take(p.mutex("k"))
+				time.Sleep(100 * ms)
+				c.holds(t, "k", 0, 1, 2)
+				c.servers[1].jitter(20 * ms)
+				c.servers[2].jitter(0)
+
+				st, err := q.Inspect(t.Context(), "k", driver.Query{Limit: 1})
+				if err != nil || len(st.Holders) != 1 || st.Holders[0].Grant.Token != claim.Grant.Token || st.Last != claim.Grant.Token {
+					t.Errorf("got %+v, %v, want a holder with the token %d", st, err, claim.Grant.Token)
+				}
+			})
+		})
+	}
+}
+
 func TestAKeyThatNodesCanNotReadHidesNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
