@@ -7,13 +7,17 @@ import { URL } from "node:url";
 
 import { LockHeldError, MemoryClient, PawlError } from "pawlock";
 
-import { ASSUMED_TRAITS, Lobby, nextStep, patience, Visit } from "./internals.mjs";
+import { ASSUMED_TRAITS, Lobby, nextStep, patience, pauseTime, Visit } from "./internals.mjs";
 import { stage as sharedServer, times } from "./stage.mjs";
 
 const cases = JSON.parse(readFileSync(new URL("../../testdata/multi-wait.json", import.meta.url), "utf8"));
 
 test("the patience is half of the limit, and has a limit itself", () => {
   for (const { limitMs, patienceMs } of cases.patience) assert.equal(patience(limitMs ?? Infinity), patienceMs);
+});
+
+test("pauses get a sixth of the limit", () => {
+  for (const { limitMs, pauseMs } of cases.patience) assert.equal(pauseTime(limitMs ?? Infinity), pauseMs ?? Infinity);
 });
 
 for (const { name, round, action, limitMs } of cases.rounds) {
@@ -97,6 +101,85 @@ test("a multi without a limit insists after three turns, and then holds no later
   await serve(s, "", 100);
   assert.equal((await outcome)[0], "done");
 });
+
+test("a multi pauses for a sixth of its limit, which begins after the lobby", async (t) => {
+  const s = stage(t);
+  t.mock.method(Math, "random", () => 0.99);
+  const first = multiOf(s.client, "ab").acquire();
+  await serve(s, "", 100);
+  const outcome = s.outcome(multiOf(s.client, "ab", { waitMs: 6000 }).run(() => {}));
+  const isQueued = () => s.open.some((r) => r.wait_ms > 0);
+
+  await serve(s, "ab", 1950); // It leaves the lobby after a second.
+  assert.equal(isQueued(), false);
+  await serve(s, "ab", 150);
+  assert.equal(isQueued(), true);
+  await Promise.all([(await first).release(), outcome, serve(s, "", 100)]);
+});
+
+test("a multi whose earlier key others want too does not keep it", async (t) => {
+  const s = stage(t);
+  const outcomes = times(2, () => s.outcome(multiOf(s.client, "ab", { waitMs: 60_000 }).run(() => {})));
+  assert.equal(await serve(s, "b", 500), "");
+  assert.deepEqual(s.open.map(({ key }) => key), ["b", "b"]);
+  await Promise.all([...outcomes, serve(s, "", 300)]);
+});
+
+test("a key that is released early delays no other multi, and the other keys still do", async (t) => {
+  const s = stage(t);
+  s.status = 200;
+  const first = await multiOf(s.client, "abcz").acquire();
+  const outcomes = ["ab", "cz"].map((keys) => s.outcome(multiOf(s.client, keys).run(() => {})));
+  await Promise.all([..."cz"].map((key) => first.lease(key).release()));
+  await s.pass(500);
+  await first.release();
+  await s.pass(2000);
+  assert.deepEqual(await Promise.all(outcomes), [["done", 500], ["done", 0]]);
+});
+
+test("keys that are released together go to the oldest multi", async (t) => {
+  const s = stage(t);
+  s.status = 200;
+  const first = await multiOf(s.client, "abcz").acquire();
+  const order = [];
+  const runs = [];
+  for (const keys of ["abcz", "ab"]) {
+    runs.push(multiOf(s.client, keys).run(() => order.push(keys)));
+    await s.pass();
+  }
+
+  s.status = undefined;
+  const released = first.release();
+  await s.pass();
+  await s.answer(200, s.open.slice(0, 2));
+  await Promise.all([released, ...runs, serve(s, "", 200)]);
+  assert.deepEqual(order, ["abcz", "ab"]);
+});
+
+test("behind a backlog, a multi waits longer before it tolerates a rival", async (t) => {
+  const s = stage(t);
+  s.status = 200;
+  await multiOf(s.client, "ab").acquire();
+  const tolerate = t.mock.method(Lobby.prototype, "tolerate", () => {});
+  const outcomes = times(200, () => s.outcome(multiOf(s.client, "ab").acquire()));
+  await s.pass(1505);
+  assert.equal(tolerate.mock.callCount(), 151);
+  await Promise.all([s.client.close(), ...outcomes]);
+});
+
+for (const [busy, outcome, tries] of [["k0000", LockHeldError.name, 257], ["none", "done", 600]]) {
+  test(`after its limit, a wide multi starts further tries only while all keys are free: ${busy} is busy`, async (t) => {
+    const s = stage(t);
+    const keys = times(600, (i) => `k${String(i).padStart(4, "0")}`);
+    const ended = s.outcome(multiOf(s.client, keys, { waitMs: 100 }).acquire());
+    await s.pass(100);
+    s.serve = (r) => r.answer(r.key === busy && r.op === "acquire" ? 423 : 200);
+    s.open.forEach(s.serve);
+    assert.equal((await ended)[0], outcome);
+    assert.equal(s.sent.filter(({ op }) => op === "acquire").length, tries);
+    await s.client.close();
+  });
+}
 
 test("on a shared server, a multi neither pauses nor waits in the lobby", async (t) => {
   const s = sharedServer(t);

@@ -7,10 +7,16 @@ const LONGEST_PATIENCE = 30_000;
 const PAUSE_TRIPS = 32; // the longest pause, in round trips
 const MOST_TRIES = 64; // after so many tries, a multi stops pausing
 const MOST_TURNS = 3; // after so many turns in a queue, it insists
+const TIME_PER_VISIT_AHEAD = 10; // how long a visit expects each earlier one to take
 
 /** Returns for how long a multi with the given wait limit lets later callers overtake it. */
 export function patience(limitMs: number): number {
   return Math.min(limitMs / 2, LONGEST_PATIENCE);
+}
+
+/** Returns for how long a multi with the given wait limit may pause, from its first round. */
+export function pauseTime(limitMs: number): number {
+  return limitMs / 6;
 }
 
 /** A round of concurrent tries that did not get all keys. */
@@ -24,7 +30,7 @@ export interface Round {
   shared: boolean;
   /** A try ended in an error other than a busy key. */
   failed: boolean;
-  /** The lobby admitted the multi although another multi of its client uses one of its keys. */
+  /** See Visit.rival. */
   rival: boolean;
   /** Only a place in the queue protects the holder if the store loses its lock: see Traits.waitersHoldBack. */
   mustQueue: boolean;
@@ -34,6 +40,8 @@ export interface Round {
   afterTurn: boolean;
   lastTurnMs: number;
   tookMs: number;
+  /** What is left of the pauseTime. */
+  pausesLeftMs: number;
   patienceLeftMs: number;
 }
 
@@ -56,11 +64,12 @@ export function nextStep(round: Round): Step {
   const oneBusyKeyAtFirst = round.number === 1 && round.busy === 1;
   if (oneBusyKeyAtFirst) return { action: "queue", limitMs: round.rival ? BRIEF : 0 };
 
-  const hasTriedEnough = round.number * round.keys >= MOST_TRIES || round.patienceLeftMs <= 0;
+  const pausesLeftMs = Math.min(round.pausesLeftMs, round.patienceLeftMs);
+  const hasTriedEnough = round.number * round.keys >= MOST_TRIES || pausesLeftMs <= 0;
   if (round.mustQueue || round.shared || hasTriedEnough) return { action: "queue", limitMs: 0 };
 
   const roundTrip = Math.max(round.tookMs, 1);
-  return { action: "pause", limitMs: Math.min(PAUSE_TRIPS * roundTrip, BRIEF, round.patienceLeftMs) };
+  return { action: "pause", limitMs: Math.min(PAUSE_TRIPS * roundTrip, BRIEF, pausesLeftMs) };
 }
 
 function isLastTurn({ keys, turns, shared, lastTurnMs, patienceLeftMs }: Round): boolean {
@@ -70,22 +79,35 @@ function isLastTurn({ keys, turns, shared, lastTurnMs, patienceLeftMs }: Round):
 /** One call of a multi, from its arrival until it fails or releases its keys. Only its Lobby changes it. */
 export class Visit {
   admitted = false;
-  /** When it was admitted, another admitted visit had one of its keys. */
+  /** When it was admitted, an admitted visit had one of its keys, and no visit had any other. */
   rival = false;
+  /** The most visits that were waiting for one of its keys when it arrived. */
+  ahead = 0;
   /** How many admitted visits it tolerates on each key. */
   tolerated = 0;
+  /** One for each key. A departure may check thousands of visits, so it looks up no key. */
+  demands: Demand[] = [];
   /** The keys on which it does not count: see Lobby.narrow. */
-  spared: string[] = [];
+  spared: Demand[] = [];
 
   /** keys are those that it wants exclusively. wake is called if the departure of another visit admits it. */
   constructor(readonly keys: string[], readonly wake?: () => void) {}
+
+  /** Returns how long it waits before it tolerates a rival. In a backlog, a wait of BRIEF does not mean that one is stuck. */
+  firstWait(): number {
+    return Math.max(BRIEF, this.ahead * TIME_PER_VISIT_AHEAD);
+  }
 }
 
 /** The visits that have one key. */
 interface Demand {
+  readonly key: string;
+  /** In any state. */
+  visits: number;
+  /** Without those that spare the key. */
   admitted: number;
   /** In order of arrival. */
-  waiting: Set<Visit>;
+  readonly waiting: Set<Visit>;
 }
 
 /** Keeps the multis of one client from competing in the store. It only delays requests. */
@@ -99,7 +121,12 @@ export class Lobby {
 
   /** Adds visit, and admits it unless it is blocked. */
   enter(visit: Visit): void {
-    for (const key of visit.keys) this.#demand(key).waiting.add(visit);
+    visit.demands = visit.keys.map((key) => this.#demand(key));
+    for (const demand of visit.demands) {
+      visit.ahead = Math.max(visit.ahead, demand.waiting.size);
+      demand.visits++;
+      demand.waiting.add(visit);
+    }
     this.#admitUnlessBlocked(visit);
   }
 
@@ -114,9 +141,10 @@ export class Lobby {
     if (visit.admitted) return;
 
     visit.admitted = true;
-    for (const key of visit.keys) {
-      const demand = this.#demand(key);
-      visit.rival ||= demand.admitted > 0;
+    const hasRival = visit.demands.some(({ admitted }) => admitted > 0);
+    const wanted = visit.demands.filter(({ visits }) => visits > 1);
+    visit.rival = hasRival && wanted.length === 1;
+    for (const demand of visit.demands) {
       demand.admitted++;
       demand.waiting.delete(visit);
     }
@@ -124,35 +152,43 @@ export class Lobby {
 
   /** Records that visit queues for key. Until widen is called, it blocks nobody on its other keys. */
   narrow(visit: Visit, key: string): void {
-    visit.spared = visit.keys.filter((other) => other !== key);
+    visit.spared = visit.demands.filter((demand) => demand.key !== key);
     this.#vacate(visit.spared);
   }
 
   /** Lets visit count on all its keys again. */
   widen(visit: Visit): void {
-    for (const key of visit.spared) this.#demand(key).admitted++;
+    for (const demand of visit.spared) demand.admitted++;
     visit.spared = [];
   }
 
-  /** Removes visit. */
+  /** Removes visit, which holds none of its keys. */
   leave(visit: Visit): void {
     this.admit(visit);
     this.widen(visit);
-    this.#vacate(visit.keys);
+    this.release(visit.keys);
   }
 
-  /** Takes one admitted visit off keys, and admits those that it has blocked, the oldest of each key first. */
-  #vacate(keys: string[]): void {
-    for (const key of keys) this.#demand(key).admitted--;
+  /** Takes the visit that held keys off them. A visit that has got its keys ends when each was released once. */
+  release(keys: string[]): void {
+    const demands = keys.map((key) => this.#demand(key));
+    for (const demand of demands) {
+      demand.visits--;
+      if (demand.visits === 0) this.#demands.delete(demand.key);
+    }
+    this.#vacate(demands);
+  }
 
-    for (const key of keys) {
-      const demand = this.#demand(key);
+  /** Takes one admitted visit off demands, and admits those that it has blocked, the oldest of each key first. */
+  #vacate(demands: Demand[]): void {
+    for (const demand of demands) demand.admitted--;
+
+    for (const demand of demands) {
       for (const next of demand.waiting) {
         if (demand.admitted > next.tolerated) break; // Later visits tolerate no more rivals.
         this.#admitUnlessBlocked(next);
         if (next.admitted) next.wake?.();
       }
-      if (demand.admitted === 0 && demand.waiting.size === 0) this.#demands.delete(key);
     }
   }
 
@@ -160,8 +196,7 @@ export class Lobby {
   blocker(visit: Visit): string | undefined {
     let blocking: string | undefined;
     let contended = 0;
-    for (const key of visit.keys) {
-      const { admitted, waiting } = this.#demand(key);
+    for (const { key, admitted, waiting } of visit.demands) {
       if (admitted + waiting.size > 1) contended++;
       if (admitted > visit.tolerated) blocking ??= key;
     }
@@ -174,7 +209,7 @@ export class Lobby {
 
   #demand(key: string): Demand {
     let demand = this.#demands.get(key);
-    if (!demand) this.#demands.set(key, (demand = { admitted: 0, waiting: new Set() }));
+    if (!demand) this.#demands.set(key, (demand = { key, visits: 0, admitted: 0, waiting: new Set() }));
     return demand;
   }
 }

@@ -4,20 +4,38 @@ import math
 import random
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from functools import partial
+from typing import NamedTuple
 
+from .._aio import tasks
 from .._errors import AbortedError, LockHeldError, LockLostError, PawlError
 from .._hold.lease import Lease, report_grant
+from .._hold.multi_lease import MultiLease
 from .._observe.events import AcquireEvents
 from .._requests.turns import Turn, at_once
-from .._rules.multi_wait import BRIEF, Round, Visit, next_step, patience
-from .._runtime import clock, ctrl_c, fanout, native
+from .._rules.multi_wait import Round, next_step, patience, pause_time
+from .._runtime import clock, fanout
 from .._values import Holder, holds_a_share
+from .lobby import LobbyVisit
 from .order import Order
 
 
+class _ThreadTurn(NamedTuple):
+    """Limits the threads of tasks that the lobby admits in large numbers, as it does beside one hot key.
+
+    Tasks share a queue if they compete for the same keys. A task keeps its turn only while it waits for one
+    of those, so it delays no task whose keys are free.
+    """
+
+    turn: Turn
+    keys: frozenset[str]
+
+    def note_busy(self, key: str) -> None:
+        if key not in self.keys:
+            self.turn.leave()
+
+
 class Rounds:
-    """One call of a waiting multi with several keys. wait is the shortest wait limit of any lock.
+    """One call of a waiting multi with several keys. limit is the shortest wait limit of any lock.
 
     A round tries all keys at once. If one is busy, the multi gives the others back, and pauses or queues for
     that key. A lease is hidden from the observer until take returns it, because it may be given back.
@@ -25,37 +43,70 @@ class Rounds:
 
     events: AcquireEvents | None = None  # It reports its waits itself.
 
-    def __init__(self, orders: list[Order], wait: float) -> None:
-        self.wait = wait
+    def __init__(self, orders: list[Order], limit: float) -> None:
         self.abort = orders[0].abort
         self._orders = orders
         self._keys = [order.spec.key for order in orders]
         self._session = orders[0].spec.session
         self._keeper = self._session.keeper()
-        self._patient_until = clock.now() + patience(wait)
         self._must_queue = self._session.server.traits.must_queue
-        self._visit = Visit([order.spec.key for order in orders if order.spec.shares == 1])
+
+        began = clock.now()
+        self._limit = limit
+        self._ends_at = began + limit
+        self._patient_until = began + patience(limit)
+        self._pauses_until: float | None = None  # set by the first round, because the lobby does not count
+
+        exclusive_keys = [order.spec.key for order in orders if order.spec.shares == 1]
+        self._visit = LobbyVisit(self._keeper, exclusive_keys, self._patient_until)
+        self._thread_turn: _ThreadTurn | None = None  # Only a task has one, once it has passed the lobby.
 
         self._held: dict[int, Lease] = {}  # by the lock's index. The observer does not know these leases.
         self._unreported: dict[int, AcquireEvents | None] = {}  # the events of the claims that got them
         self._reported_waits: dict[int, AcquireEvents] = {}  # The observer has seen them begin, but not end.
         self._has_failed = False
 
-    @contextmanager
-    def queued(self, start: Callable[[], None], cancelled: Callable[[], bool]) -> Iterator[None]:
-        """Call start when a task may use a thread. Only a limited number with the same first key may."""
-        turn = Turn((self._session.server.store, "multi", self._keys[0]), at_once())
-        turn.on_admission(start, cancelled)
-        self.abort.on_set(start)
+    # Waiting in a task
+
+    async def acquire_async(self, acquire: Callable[[], MultiLease]) -> MultiLease:
+        """Pass the lobby in this task, and only then call acquire in a thread."""
         self._keeper.waits.add(self)
         try:
-            if turn.wait(0) or self._keeper.closed:
+            if self._enter_lobby():
+                await self._visit.wait_async(self.abort)
+            self._raise_if_stopped()
+            return await tasks.acquire(self, acquire)
+        except BaseException as error:  # If acquire has started, it gives the keys back itself.
+            self._visit.leave()
+            self._end_reported_waits(error)
+            raise
+        finally:
+            self._keeper.waits.discard(self)
+
+    @property
+    def wait(self) -> float:
+        """What is left of the limit."""
+        return max(self._ends_at - clock.now(), 0)
+
+    @contextmanager
+    def queued(self, start: Callable[[], None], cancelled: Callable[[], bool]) -> Iterator[None]:
+        """Call start when a task that has passed the lobby may use a thread."""
+        shared_keys = [order.spec.key for order in self._orders if order.spec.shares != 1]
+        keys = frozenset(self._visit.wanted_keys() + shared_keys)
+        turn = Turn((self._session.server.store, "multi", keys), at_once())
+        self._thread_turn = _ThreadTurn(turn, keys)
+
+        try:
+            if not turn.wait(0):
+                self._visit.narrow(None)  # It sends nothing yet, so no other multi needs to wait for it.
+                turn.on_admission(start, cancelled)
+            self.abort.on_set(start)
+            if turn.came or self.abort.is_set():  # Either may have happened during the setup.
                 start()
             yield
         finally:
             if self._keeper is self._session.keeper():  # In a forked child, the queue belongs to the parent.
                 turn.leave()
-            self._keeper.waits.discard(self)
 
     def leave_if_closed(self) -> PawlError | None:
         return self._closed_error() if self._keeper.closed else None
@@ -63,53 +114,37 @@ class Rounds:
     def withdraw(self) -> None:
         """Do nothing, because Client.close finds the claims and the leases itself."""
 
+    # Acquiring in a thread
+
     @contextmanager
-    def visit(self) -> Iterator[Callable[[], None]]:
-        """Pass the lobby. After success, the caller must call the result when its first lease has ended."""
-        leave = partial(self._keeper.leave_lobby, self._visit)
+    def visit(self) -> Iterator[Callable[[list[Lease]], None]]:
+        """Pass the lobby, unless a task has. After success, the caller must pass its leases to the result."""
         self._keeper.waits.add(self)
         try:
-            self._await_admission()
-            yield leave
+            if self._thread_turn:
+                self._visit.widen()  # See queued.
+            elif self._enter_lobby():
+                self._visit.wait(self.abort)
+                self._raise_if_stopped()
+            yield self._visit.leave_after
         except BaseException as error:
             self._has_failed = True
-            leave()
+            self._visit.leave()
             self.give_back(0)
-            for events in self._reported_waits.values():
-                events.__exit__(type(error), error, None)
+            self._end_reported_waits(error)
             raise
         finally:
             self._keeper.waits.discard(self)
 
-    def _await_admission(self) -> None:
-        visit = self._visit
-        lobby = self._keeper.lobby
-        with self._keeper.lobby_mutex:
-            lobby.enter(visit)
-            if self._must_queue:
-                lobby.admit(visit)
-            blocker = None if visit.admitted else lobby.blocker(visit)
+    def _enter_lobby(self) -> bool:
+        """Report whether the multi must wait there."""
+        blocker = self._visit.enter(self._must_queue)
         if blocker is None:
-            return
+            return False
 
         self._report_wait(self._keys.index(blocker))
-        woken = native.callers_event()
-        home = native.thread_of_greenlets()
-
-        def wake() -> None:
-            if native.thread_of_greenlets() == home:  # Another thread can't wake a greenlet.
-                woken.set()
-
-        visit.wake = wake
-        self.abort.on_set(woken.set)
-        while not visit.admitted:
-            self._raise_if_stopped()
-            ctrl_c.wait(woken.wait, max(min(BRIEF, self._patient_until - clock.now()), 0))
-            with self._keeper.lobby_mutex:
-                if clock.now() >= self._patient_until:
-                    lobby.admit(visit)
-                else:
-                    lobby.tolerate(visit)
+        self._raise_if_stopped()  # An earlier close has not set the abort.
+        return True
 
     def take(self, i: int) -> Lease:
         """Return the lease on lock i. The rounds precede the first lock, also if the multi starts over."""
@@ -128,13 +163,20 @@ class Rounds:
 
     def _run_rounds(self) -> None:
         """End with all leases in _held, or with the first few if the multi must take the rest in order."""
-        last = Round(len(self._keys), rival=self._visit.rival, must_queue=self._must_queue)
+        if self._pauses_until is None:
+            self._pauses_until = clock.now() + pause_time(self._limit)
+
+        last = Round(len(self._keys), rival=self._visit.has_rival, must_queue=self._must_queue)
         while True:
             self._try_all(last)
             missing = next((i for i in range(last.keys) if i not in self._held), None)
             if missing is None:
                 return
 
+            if self._thread_turn:
+                self._thread_turn.note_busy(self._keys[missing])
+
+            last.pauses_left = self._pauses_until - clock.now()
             action, limit = next_step(last)
             self.give_back(missing)
             if action == "insist":
@@ -148,8 +190,9 @@ class Rounds:
                 self._raise_if_stopped()
             else:
                 began = clock.now()
-                with self._narrowed(missing):
-                    self._queue(missing, limit)
+                self._visit.narrow(self._keys[missing])
+                self._queue(missing, limit)
+                self._visit.widen()  # After an exception, the visit ends anyway.
                 last.last_turn = clock.now() - began
                 last.turns += 1
 
@@ -159,6 +202,9 @@ class Rounds:
 
         def probe(i: int) -> None:
             if last.failed:  # In an outage, each further try would take a whole timeout.
+                return
+            # While all keys are free, the multi has not waited, so even a short limit lets it finish.
+            if blockers and clock.now() >= self._ends_at:
                 return
             try:
                 self._acquire_hidden(i, limit=0, retries=False)
@@ -175,22 +221,13 @@ class Rounds:
         last.took = clock.now() - began
         last.patience_left = self._patient_until - clock.now()
 
-    @contextmanager
-    def _narrowed(self, i: int) -> Iterator[None]:
-        """Count in the lobby only on lock i. After an exception, the visit ends anyway."""
-        with self._keeper.lobby_mutex:
-            self._keeper.lobby.narrow(self._visit, self._keys[i])
-        yield
-        with self._keeper.lobby_mutex:
-            self._keeper.lobby.widen(self._visit)
-
     def _queue(self, i: int, keep_for: float) -> None:
         """Wait for lock i, and keep the earlier locks for at most keep_for."""
         with self._orders[i].explaining():
             if keep_for and self._held:
                 # A shorter wait needs no timer thread. If it expires, the multi queues again at the back.
                 with suppress(LockHeldError):
-                    return self._acquire_hidden(i, limit=keep_for, outage_wait=self.wait)
+                    return self._acquire_hidden(i, limit=keep_for, outage_wait=self._limit)
             self.give_back(0)
             return self._acquire_hidden(i)
 
@@ -220,6 +257,10 @@ class Rounds:
             return
         if events := self._orders[i].events():
             self._reported_waits[i] = events.__enter__()
+
+    def _end_reported_waits(self, error: BaseException) -> None:
+        for events in list(self._reported_waits.values()):
+            events.__exit__(type(error), error, None)
 
     def _raise_if_stopped(self) -> None:
         if self._keeper.closed:

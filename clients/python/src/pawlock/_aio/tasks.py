@@ -52,10 +52,11 @@ class Holding(Protocol):
 class Waiter(Protocol):
     """A claim that has sent no request yet."""
 
-    wait: float
     abort: Abort
     events: AcquireEvents | None
 
+    @property
+    def wait(self) -> float: ...
     def queued(
         self, start: Callable[[], None], cancelled: Callable[[], bool]
     ) -> AbstractContextManager[None]: ...

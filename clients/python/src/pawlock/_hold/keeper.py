@@ -107,14 +107,14 @@ class Keeper:
         """Return the keeper of this forked process. Threads that ask concurrently get the same one."""
         return self._successors.setdefault(os.getpid(), Keeper(label))
 
-    def leave_lobby(self, visit: Visit) -> None:
+    def leave_lobby(self, visit: Visit, keys: list[str]) -> None:
         if os.getpid() != self.pid:  # One of the parent's threads may have held the mutex at the fork.
             return
 
         # A signal handler may have interrupted the mutex's holder, and be waiting for the caller's lease.
         if self.lobby_mutex.acquire(timeout=CLOSE_FOR):
             try:
-                self.lobby.leave(visit)
+                self.lobby.leave(visit, keys)
             finally:
                 self.lobby_mutex.release()
 

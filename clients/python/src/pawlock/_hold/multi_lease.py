@@ -118,12 +118,15 @@ class MultiLease(Held):
 
 
 def gather(
-    leases: Iterable[Lease], key_of_rows: str | None, owner: Owner | None, on_end: Callable[[], None] | None
+    leases: Iterable[Lease],
+    key_of_rows: str | None,
+    owner: Owner | None,
+    on_success: Callable[[list[Lease]], None] | None,
 ) -> MultiLease:
     """Combine the leases that an iterator acquires one by one. After any error, release them all.
 
     It raises LockLostError if a lease is lost before the last one is granted. After success, owner is the
-    task that holds them, and on_end is called when the first has ended.
+    task that holds them, and on_success is called with them.
     """
     held: list[Lease] = []
     lost: list[Lease] = []
@@ -141,8 +144,8 @@ def gather(
         if owner:
             for lease in held:
                 lease._set_owner(owner)
-        if on_end:
-            held[0]._after_end(on_end)
+        if on_success:
+            on_success(held)
         return combined
     except BaseException:
         unused = MultiLease(held, key_of_rows)

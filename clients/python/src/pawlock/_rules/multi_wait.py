@@ -15,6 +15,7 @@ LONGEST_PATIENCE = 30.0
 PAUSE_TRIPS = 32  # the longest pause, in round trips
 MOST_TRIES = 64  # After so many tries, a multi stops pausing.
 MOST_TURNS = 3  # After so many turns in a queue, it insists.
+TIME_PER_VISIT_AHEAD = 0.01  # how long a visit expects each earlier one to take
 
 
 class Traits(NamedTuple):
@@ -32,6 +33,11 @@ def patience(limit: float) -> float:
     return min(limit / 2, LONGEST_PATIENCE)
 
 
+def pause_time(limit: float) -> float:
+    """Return for how long a multi with the given wait limit may pause, from its first round."""
+    return limit / 6
+
+
 @dataclass
 class Round:
     """A round of tries that did not get all keys."""
@@ -41,12 +47,13 @@ class Round:
     busy: int = 0  # how many keys were held by others
     shared: bool = False  # Shares hold one of the busy keys.
     failed: bool = False  # A try ended in an error other than a busy key.
-    rival: bool = False  # The lobby admitted the multi although another one uses one of its keys.
+    rival: bool = False  # See Visit.
     must_queue: bool = False  # See Traits.
     turns: int = 0  # how often the multi has queued so far
     after_turn: bool = False  # The round began with the key for which the multi had queued.
     last_turn: float = 0  # how long it waited for that key
     took: float = 0
+    pauses_left: float = 0  # what is left of the pause_time
     patience_left: float = 0
 
 
@@ -72,12 +79,13 @@ def next_step(last: Round) -> Step:
     if one_busy_key_at_first:
         return Step("queue", BRIEF if last.rival else 0)
 
-    has_tried_enough = last.number * last.keys >= MOST_TRIES or last.patience_left <= 0
+    pauses_left = min(last.pauses_left, last.patience_left)
+    has_tried_enough = last.number * last.keys >= MOST_TRIES or pauses_left <= 0
     if last.must_queue or last.shared or has_tried_enough:
         return Step("queue")
 
     round_trip = max(last.took, 0.001)
-    return Step("pause", min(PAUSE_TRIPS * round_trip, BRIEF, last.patience_left))
+    return Step("pause", min(PAUSE_TRIPS * round_trip, BRIEF, pauses_left))
 
 
 def _is_last_turn(last: Round) -> bool:
@@ -91,15 +99,23 @@ class Visit:
     keys: list[str]  # those that it wants exclusively
     wake: Callable[[], None] | None = None  # called if the departure of another visit admits it
     admitted: bool = False
-    rival: bool = False  # When it was admitted, another admitted visit had one of its keys.
+    # When it was admitted, an admitted visit had one of its keys, and no visit had any other.
+    rival: bool = False
+    ahead: int = 0  # the most visits that were waiting for one of its keys when it arrived
     tolerated: int = 0  # how many admitted visits it tolerates on each key
+    demands: "dict[str, _Demand]" = field(default_factory=dict)  # for the keys that it has not left
+
+    def first_wait(self) -> float:
+        """Return how long it waits before it tolerates a rival. In a backlog, BRIEF proves no rival stuck."""
+        return max(BRIEF, self.ahead * TIME_PER_VISIT_AHEAD)
 
 
 @dataclass
 class _Demand:
     """The visits that have one key."""
 
-    admitted: set[Visit] = field(default_factory=set)
+    visits: set[Visit] = field(default_factory=set)  # in any state
+    admitted: set[Visit] = field(default_factory=set)  # without those that spare the key: see Lobby.narrow
     waiting: dict[Visit, None] = field(default_factory=dict)  # in order of arrival
 
 
@@ -115,7 +131,11 @@ class Lobby:
     def enter(self, visit: Visit) -> None:
         """Add visit, and admit it unless it is blocked."""
         for key in visit.keys:
-            self._demand(key).waiting[visit] = None
+            demand = visit.demands[key] = self.demands.get(key) or _Demand()
+            visit.ahead = max(visit.ahead, len(demand.waiting))
+            demand.visits.add(visit)
+            demand.waiting[visit] = None
+            self.demands[key] = demand
         self._admit_unless_blocked(visit)
 
     def tolerate(self, visit: Visit) -> None:
@@ -129,52 +149,63 @@ class Lobby:
             return
 
         visit.admitted = True
-        for demand in map(self._demand, visit.keys):
-            visit.rival |= bool(demand.admitted)
+        has_rival = any(demand.admitted for demand in visit.demands.values())
+        visit.rival = has_rival and len(self.wanted_keys(visit)) == 1
+        for demand in visit.demands.values():
             demand.admitted.add(visit)
             demand.waiting.pop(visit, None)
 
-    def narrow(self, visit: Visit, key: str) -> None:
-        """Record that visit queues for key. Until widen is called, it blocks nobody on its other keys."""
-        self._vacate(visit, [other for other in visit.keys if other != key])
+    def wanted_keys(self, visit: Visit) -> list[str]:
+        """Return the keys of visit that other visits have too."""
+        return [key for key, demand in visit.demands.items() if len(demand.visits) > 1]
+
+    def narrow(self, visit: Visit, key: str | None) -> None:
+        """Record that visit queues for key, if any. Until widen, it blocks nobody on its other keys."""
+        self._vacate(visit, [demand for other, demand in visit.demands.items() if other != key])
 
     def widen(self, visit: Visit) -> None:
         """Let visit count on all its keys again."""
-        for demand in map(self._demand, visit.keys):
+        for demand in visit.demands.values():
             demand.admitted.add(visit)
 
-    def leave(self, visit: Visit) -> None:
-        """Remove visit."""
-        self._vacate(visit, visit.keys)
+    def leave(self, visit: Visit, keys: list[str]) -> None:
+        """Remove visit from keys. It stays on its other keys."""
+        demands = {key: visit.demands[key] for key in keys if key in visit.demands}
+        for key, demand in demands.items():
+            demand.visits.discard(visit)
+            if not demand.visits and self.demands.get(key) is demand:
+                del self.demands[key]
+        self._vacate(visit, list(demands.values()))
 
-    def _vacate(self, visit: Visit, keys: list[str]) -> None:
-        """Take visit off keys, and admit those that it has blocked, the oldest of each key first."""
-        for demand in map(self._demand, keys):
+        for key in demands:  # Forget them last, so that another call can finish an interrupted one.
+            visit.demands.pop(key, None)
+
+    def _vacate(self, visit: Visit, demands: list[_Demand]) -> None:
+        """Take visit off demands, and admit those that it has blocked, the oldest of each key first."""
+        for demand in demands:
             demand.admitted.discard(visit)
             demand.waiting.pop(visit, None)
 
-        for key in keys:
-            demand = self._demand(key)
+        for demand in demands:
             for later in list(demand.waiting):
                 if len(demand.admitted) > later.tolerated:  # The visits behind it tolerate no more rivals.
                     break
                 self._admit_unless_blocked(later)
                 if later.admitted and later.wake:
                     later.wake()
-            if not demand.admitted and not demand.waiting:
-                self.demands.pop(key, None)
 
     def blocker(self, visit: Visit) -> str | None:
         """Return the first key that keeps visit waiting, if any."""
-        demands = {key: self._demand(key) for key in visit.keys}
-        contended = sum(len(demand.admitted) + len(demand.waiting) > 1 for demand in demands.values())
-        if contended <= 1:  # A single hot key is better served by its own queue.
-            return None
-        return next((key for key, demand in demands.items() if len(demand.admitted) > visit.tolerated), None)
+        blocking = None
+        contended = 0
+        for key, demand in visit.demands.items():
+            admitted = len(demand.admitted)
+            if admitted + len(demand.waiting) > 1:
+                contended += 1
+            if blocking is None and admitted > visit.tolerated:
+                blocking = key
+        return blocking if contended > 1 else None  # A single hot key is better served by its own queue.
 
     def _admit_unless_blocked(self, visit: Visit) -> None:
         if self.blocker(visit) is None:
             self.admit(visit)
-
-    def _demand(self, key: str) -> _Demand:
-        return self.demands.get(key) or self.demands.setdefault(key, _Demand())
