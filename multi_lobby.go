@@ -11,7 +11,7 @@ import (
 
 // A lobby lets the Multis of one client wait for each other, as [multiwait.Lobby] decides.
 type lobby struct {
-	mu   sync.Mutex
+	mu   sync.Mutex      // taken after a claim's mu
 	rule multiwait.Lobby // guarded by mu, as are the fields of its visits
 }
 
@@ -20,6 +20,7 @@ type visit struct {
 	multiwait.Visit
 	lobby *lobby
 	woken chan struct{} // closed if the departure of another visit has admitted this one
+	ended []*Lease      // the leases that have ended, but whose keys it has not left yet; guarded by lobby.mu
 }
 
 // enter begins a visit for the exclusive keys of m. The caller must end it with leave or leaveAfter.
@@ -59,8 +60,10 @@ func (v *visit) blocker() (key string, blocked bool) {
 func (v *visit) await(ctx context.Context, c *Client, until time.Duration) {
 	ctx, stop := c.whileOpen(ctx)
 	defer stop()
-	for admitted := false; !admitted; {
-		timer := time.NewTimer(min(multiwait.Brief, until-c.now().At))
+
+	interval := v.FirstWait()
+	for admitted := false; !admitted; interval = multiwait.Brief {
+		timer := time.NewTimer(min(interval, until-c.now().At))
 		select {
 		case <-v.woken:
 		case <-timer.C:
@@ -133,21 +136,53 @@ func (v *visit) leave() {
 	v.lobby.rule.Leave(&v.Visit)
 }
 
-// leaveAfter leaves when l has ended, and the store has responded to its release. A Multi that was
-// admitted before that response would find the key held.
-func (v *visit) leaveAfter(l *Lease) {
-	k := l.claim
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	l.endWith(v, func(error) {
-		go func() {
-			k.mu.Lock()
-			releasing := k.release.inFlight()
-			k.mu.Unlock()
-			if releasing != nil {
-				<-releasing
-			}
-			v.leave()
-		}()
-	})
+// leaveAfter leaves each key when its lease has ended, and the store has responded to its release. A Multi
+// that was admitted before that response would find the key held.
+func (v *visit) leaveAfter(leases MultiLease) {
+	for _, key := range v.Keys {
+		l := leases.Lease(key)
+		l.claim.mu.Lock()
+		l.endWith(v, func(error) { v.noteEnd(l) })
+		l.claim.mu.Unlock()
+	}
+}
+
+// noteEnd records that l has ended. It is called with l's claim.mu held.
+func (v *visit) noteEnd(l *Lease) {
+	v.lobby.mu.Lock()
+	defer v.lobby.mu.Unlock()
+	v.ended = append(v.ended, l)
+	if len(v.ended) == 1 {
+		go v.leaveEnded()
+	}
+}
+
+// leaveEnded waits for the releases of the ended leases, also of those that end meanwhile, and then leaves
+// their keys together. If it left them one by one, a visit that needs only one of them would always pass an
+// older visit that needs several.
+func (v *visit) leaveEnded() {
+	v.lobby.mu.Lock()
+	defer v.lobby.mu.Unlock()
+
+	keys := make([]string, 0, len(v.ended))
+	for len(keys) < len(v.ended) {
+		l := v.ended[len(keys)]
+		v.lobby.mu.Unlock()
+		l.awaitRelease()
+		v.lobby.mu.Lock()
+		keys = append(keys, l.Key())
+	}
+
+	v.ended = nil
+	v.lobby.rule.Release(keys)
+}
+
+// awaitRelease returns when no release of l's claim is in flight.
+func (l *Lease) awaitRelease() {
+	l.claim.mu.Lock()
+	releasing := l.claim.release.inFlight()
+	l.claim.mu.Unlock()
+	if releasing != nil {
+		<-releasing
+	}
 }
