@@ -4,34 +4,19 @@ import math
 import random
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import NamedTuple
 
 from .._aio import tasks
 from .._errors import AbortedError, LockHeldError, LockLostError, PawlError
 from .._hold.lease import Lease, report_grant
 from .._hold.multi_lease import MultiLease
 from .._observe.events import AcquireEvents
-from .._requests.turns import Turn, at_once
+from .._requests.turns import at_once
 from .._rules.multi_wait import Round, next_step, patience, pause_time
 from .._runtime import clock, fanout
 from .._values import Holder, holds_a_share
 from .lobby import LobbyVisit
 from .order import Order
-
-
-class _ThreadTurn(NamedTuple):
-    """Limits the threads of tasks that the lobby admits in large numbers, as it does beside one hot key.
-
-    Tasks share a queue if they compete for the same keys. A task keeps its turn only while it waits for one
-    of those, so it delays no task whose keys are free.
-    """
-
-    turn: Turn
-    keys: frozenset[str]
-
-    def note_busy(self, key: str) -> None:
-        if key not in self.keys:
-            self.turn.leave()
+from .thread_turn import ThreadTurn
 
 
 class Rounds:
@@ -59,7 +44,7 @@ class Rounds:
 
         exclusive_keys = [order.spec.key for order in orders if order.spec.shares == 1]
         self._visit = LobbyVisit(self._keeper, exclusive_keys, self._patient_until)
-        self._thread_turn: _ThreadTurn | None = None  # Only a task has one, once it has passed the lobby.
+        self._thread_turn: ThreadTurn | None = None  # Only a task has one, once it has passed the lobby.
 
         self._held: dict[int, Lease] = {}  # by the lock's index. The observer does not know these leases.
         self._unreported: dict[int, AcquireEvents | None] = {}  # the events of the claims that got them
@@ -93,15 +78,14 @@ class Rounds:
         """Call start when a task that has passed the lobby may use a thread."""
         shared_keys = [order.spec.key for order in self._orders if order.spec.shares != 1]
         keys = frozenset(self._visit.wanted_keys() + shared_keys)
-        turn = Turn((self._session.server.store, "multi", keys), at_once())
-        self._thread_turn = _ThreadTurn(turn, keys)
+        turn = self._thread_turn = ThreadTurn(self._session.server.store, keys, self._keys[0], at_once())
 
+        self.abort.on_set(start)  # before a thread can start, which names its own interrupts
         try:
-            if not turn.wait(0):
+            if not turn.has_come():
                 self._visit.narrow(None)  # It sends nothing yet, so no other multi needs to wait for it.
                 turn.on_admission(start, cancelled)
-            self.abort.on_set(start)
-            if turn.came or self.abort.is_set():  # Either may have happened during the setup.
+            if turn.has_come() or self.abort.is_set():  # Either may have happened during the setup.
                 start()
             yield
         finally:
