@@ -181,6 +181,16 @@ for (const [busy, outcome, tries] of [["k0000", LockHeldError.name, 257], ["none
   });
 }
 
+test("after a failed try, a wide multi starts no further one", async (t) => {
+  const s = stage(t);
+  const keys = times(300, (i) => `k${String(i).padStart(4, "0")}`);
+  s.serve = (r) => r.answer(r.key === "k0000" && r.op === "acquire" ? 403 : 200);
+  const [outcome] = await s.outcome(multiOf(s.client, keys).acquire());
+  assert.notEqual(outcome, "done");
+  assert.equal(s.sent.some(({ key }) => key === "k0299"), false);
+  await s.client.close();
+});
+
 test("on a shared server, a multi neither pauses nor waits in the lobby", async (t) => {
   const s = sharedServer(t);
   t.mock.method(Math, "random", () => 0.99);
