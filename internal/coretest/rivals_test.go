@@ -287,6 +287,7 @@ func TestALeaseThatFitsCostsNoFurtherRequest(t *testing.T) {
 				var requests atomic.Int32
 				s.backend.Before = func(context.Context, backendtest.Op) error { requests.Add(1); return nil }
 				before(s)
+				synctest.Wait() // until the earlier lease has sent its last request
 				requests.Store(0)
 				s.gets(s.Context(), s.ReadLock("k").TryAcquire, 0)
 				if synctest.Wait(); requests.Load() != 1 {
