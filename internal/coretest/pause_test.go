@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -54,6 +55,46 @@ func withPausingStore(t *testing.T, o *pawl.Options, test func(t *testing.T, s *
 		defer other.Close()
 		test(t, s, c, other)
 	})
+}
+
+func TestAShortPauseDoesNotCountAgainstTheWaitLimit(t *testing.T) {
+	const ms = time.Millisecond
+	for _, test := range []struct {
+		name                     string
+		wait, pause, after, want time.Duration
+	}{
+		{"the limit ends in the pause", 1000 * ms, 1500 * ms, 0, 2500 * ms},
+		{"the limit ends just after it", 1700 * ms, 1500 * ms, 0, 3200 * ms},
+		{"a long limit", 6000 * ms, 1500 * ms, 0, 7500 * ms},
+		{"the call begins in the pause", 2000 * ms, 1500 * ms, 1000 * ms, 2500 * ms},
+		{"the call begins after it", 1000 * ms, 1500 * ms, 2000 * ms, 1000 * ms},
+		{"a long pause counts", 6000 * ms, 4000 * ms, 0, 6000 * ms},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			withPausingStore(t, &pawl.Options{Wait: test.wait}, func(t *testing.T, s *pausingStore, c, other *pawl.Client) {
+				acquire(t, other.Mutex("k"))
+				s.pause(test.pause)
+				go c.Mutex("earlier").TryAcquire(t.Context())
+				time.Sleep(test.after)
+
+				var callers sync.WaitGroup
+				began := time.Now()
+				for _, lock := range []func() error{
+					func() error { _, err := c.Mutex("k").Acquire(t.Context()); return err },
+					func() error { _, err := c.Mutex("k").Acquire(t.Context()); return err },
+					func() error { _, err := c.Multi(c.Mutex("j"), c.Mutex("k")).Acquire(t.Context()); return err },
+				} {
+					callers.Go(func() {
+						err := lock()
+						if took := time.Since(began); !errors.Is(err, pawl.ErrHeld) || took != test.want {
+							t.Errorf("got %v after %v, want ErrHeld after %v", err, took, test.want)
+						}
+					})
+				}
+				callers.Wait()
+			})
+		})
+	}
 }
 
 func TestResumeWaitsForAPauseThatOutlastsTheTTL(t *testing.T) {
