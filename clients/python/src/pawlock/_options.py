@@ -30,10 +30,11 @@ class Durations(NamedTuple):
         )
 
 
-def check_bool(name: str, key: str, value: bool) -> None:
+def check_bool(name: str, key: str | None, value: bool) -> None:
     """Reject a non-bool. None means "the default" for other options, and must not turn this one off."""
     if not isinstance(value, bool):
-        raise TypeError(f"{name} of {key!r} is {value!r}: pass True or False")
+        what = name if key is None else f"{name} of {key!r}"
+        raise TypeError(f"{what} is {value!r}: pass True or False")
 
 
 def wait_seconds(key: str | None, wait: Duration) -> float:

@@ -1,5 +1,6 @@
 """Sends the requests for a lock, as Attempts decides, and withdraws the claim if the caller gives up."""
 
+import asyncio
 import math
 import os
 import random
@@ -22,14 +23,16 @@ from .._errors import (
     is_pause,
 )
 from .._hold.lease import Lease, report_grant, turn_away
+from .._hold.shared_grant import SharedGrant
 from .._observe.events import AcquireEvents
 from .._requests.responses import BlockedError, GoneError, OverdueError
-from .._requests.server import SINGLE_USE
+from .._requests.server import HAND_OVER, SINGLE_USE
 from .._requests.turns import Abort, KeyTurn, Turn, at_once, long_waits
 from .._rules.attempts import IMMEDIATELY, Attempts, Limits, Response, Retry
 from .._rules.holdings import Caller, Entry
+from .._rules.streak import hope, wants_block
 from .._rules.term import usable
-from .._runtime import clock, ctrl_c
+from .._runtime import clock, ctrl_c, native, workers
 from .outage import OutageWarning
 from .spec import Spec
 from .withheld import Grant, Rejection, Withheld
@@ -62,6 +65,9 @@ class Claim:
 
     From the time began, it waits for the lock for `wait` seconds, and for a store that is down for
     outage_wait. owner is the task that will hold the lease.
+
+    A claim that gets a hand-over while it is queued is an heir. It has sent nothing, and the grant has
+    another claim's id, so it gives that grant up by releasing the handle.
     """
 
     def __init__(
@@ -75,6 +81,7 @@ class Claim:
         owner: task_leases.Owner | None = None,
         retries: bool = True,  # If it is false, the first UnavailableError is final.
         on_rivals: Callable[[], None] | None = None,  # called when a grant is withheld. It must not block.
+        is_alone: bool = False,  # whether it is no part of a multi
     ) -> None:
         session = spec.session
         self._shortcut = session.shortcut(spec.key, wait)
@@ -115,9 +122,35 @@ class Claim:
 
         self._request_limit = at_once()
         shares = self._request_limit if spec.shared else spec.slots or 1
-        self._key_turn = KeyTurn(server.store, spec.key, self._request_limit, shares, timed=wait < math.inf)
+        kin = (self._keeper, spec.ttl) if is_alone and self._may_hand_over() else None
+        self._key_turn = KeyTurn(server.store, spec.key, self._request_limit, shares, wait < math.inf, kin)
+        self._was_queued = False
+        self._asks_for_block = False  # whether the last request has asked for a block of tokens
+        self._turn_is_lent = False  # whether a SharedGrant leaves the queue instead of this claim
+        self._has_inherited = False  # whether it has taken up the grant in _key_turn.inherited
 
     # Waiting in this process
+
+    def _may_hand_over(self) -> bool:
+        if not self.wait:  # A try-lock skips the queue.
+            return False
+        if native.green():  # The timer that ends a streak can't wake a greenlet.
+            return False
+        return self._spec.hands_over and self._server.has_blocks
+
+    def _join_queue(self) -> float:
+        """Join the key's queue, and return after how long to call stop_hoping. That may be never."""
+        turn = self._key_turn
+        if self._was_queued or not turn.kin or turn.wait(0):
+            return math.inf
+        self._was_queued = True
+        return hope(self.wait, turn.callers())
+
+    def _leave_queue(self) -> bool:
+        """Leave the key's queue, and report whether a hand-over has come too late, and must be released."""
+        if not self._turn_is_lent:
+            self._key_turn.leave()
+        return bool(self._key_turn.inherited) and not self._has_inherited
 
     @contextmanager
     def queued(self, start: Callable[[], None], cancelled: Callable[[], bool]) -> Iterator[None]:
@@ -130,7 +163,10 @@ class Claim:
             self.abort.on_set(start)
         self._keeper.waits.add(self)
 
+        timer = None
         try:
+            if (hopes_for := self._join_queue()) < math.inf:
+                timer = asyncio.get_running_loop().call_later(hopes_for, self._key_turn.stop_hoping)
             if (
                 not self.wait  # A try-lock skips the queue.
                 or self._key_turn.wait(0)  # This claim's turn has already come.
@@ -141,9 +177,11 @@ class Claim:
         finally:
             # Leaving the queue starts the next waiter. A forked child must not do that, because the waiters
             # in its copy of the queue belong to the parent.
-            if not self._is_inherited():
-                self._key_turn.leave()
+            if not self._is_forked() and self._leave_queue():
+                self._release_inherited_soon()
             self._keeper.waits.discard(self)
+            if timer:
+                timer.cancel()
 
     def leave_if_closed(self) -> PawlError | None:
         """If the client was closed while this claim was queued, leave the queue and return the error.
@@ -172,21 +210,63 @@ class Claim:
 
         # The lease counts from when the request was sent, plus the time that it waited in the server.
         since = self._attempts.sent_at + outcome["waited_ms"] / 1000
-        is_too_late = clock.now() >= since + usable(outcome["left_ms"]) * 2 / 3
-        if is_too_late:  # Less than a third of the lease is left for its first renewal.
+        grant = Grant(since, outcome)
+        if _is_too_late(grant):
             return self._after_late_grant(outcome["handle"])
 
-        self._entry = entry = Entry(self._key, outcome["handle"], self._spec.shares)
-        rivals = [] if self._spec.is_stranger else self._keeper.holdings.add(entry)
-        if rivals:
-            if self._on_rivals:
-                self._on_rivals()
-            caller = Caller(wait=max(self._attempts.ends_at - clock.now(), 0))
-            renew = partial(self._renew, outcome["handle"])
-            return Withheld(self._server, self._keeper, entry, rivals, Grant(since, outcome), caller, renew)
-
         # A grant becomes a lease immediately, so that its renewals start even if acquire runs much later.
-        return self._lease_for(since, outcome)
+        return self._withhold(grant) or self._lease_for(*grant, self._share(grant))
+
+    def _follow_hand_over(self) -> None:
+        """If a hand-over has come, treat it like the outcome of a request. It does not block."""
+        shared: SharedGrant | None = self._key_turn.inherited
+        if not shared or self._has_inherited:
+            return
+        self._has_inherited = True
+
+        grant = Grant(shared.since, shared.inherit())
+        if _is_too_late(grant):  # This process was paused.
+            why = f"acquire {self._key!r}: the hand-over arrived too late"
+            self._next = Setback(UnavailableError(why, key=self._key), IMMEDIATELY, late_handle=shared.handle)
+        else:
+            self._next = self._withhold(grant) or self._lease_for(*grant, shared)
+
+        if not isinstance(self._next, Lease):
+            shared.end()
+
+    def _withhold(self, grant: Grant) -> Withheld | None:
+        """List grant in the client's holdings. Return None if it has no rivals."""
+        handle = grant.fields["handle"]
+        self._entry = entry = Entry(self._key, handle, self._spec.shares)
+        rivals = [] if self._spec.is_stranger else self._keeper.holdings.add(entry)
+        if not rivals:
+            return None
+
+        if self._on_rivals:
+            self._on_rivals()
+        caller = Caller(wait=max(self._attempts.ends_at - clock.now(), 0))
+        renew = partial(self._renew, handle)
+        return Withheld(self._server, self._keeper, entry, rivals, grant, caller, renew)
+
+    def _share(self, grant: Grant) -> SharedGrant | None:
+        """Begin a streak, if grant has a block of tokens."""
+        if not self._asks_for_block:
+            return None
+        if "block" not in grant.fields:  # The store has none, or the server is older than this package.
+            self._server.has_blocks = False
+            return None
+
+        try:
+            shared = SharedGrant(grant.fields, grant.since, self._key_turn, self._keeper.streaks)
+        except RuntimeError:  # No thread could be started for its timer.
+            return None
+        self._turn_is_lent = True
+        return shared
+
+    def _is_handed_over(self, handle: str) -> bool:
+        """Report whether the grant with handle has come from a hand-over."""
+        shared: SharedGrant | None = self._key_turn.inherited
+        return shared is not None and shared.handle == handle
 
     def _after_rivals(self, withheld: Withheld, outcome: Grant | Rejection) -> Lease | Setback:
         if isinstance(outcome, Grant):
@@ -194,7 +274,8 @@ class Claim:
         if not outcome.starts_over:
             return Setback(outcome.error, None, late_handle=withheld.handle)
         # A release might fail too, and a new id would then wait behind this grant. The same id gets it again.
-        if outcome.result == "failed" and isinstance(outcome.error, UnavailableError):
+        has_own_id = not self._is_handed_over(withheld.handle)
+        if has_own_id and outcome.result == "failed" and isinstance(outcome.error, UnavailableError):
             return self._after_error(outcome.error)
         return Setback(outcome.error, START_OVER, id_is_spent=True, late_handle=withheld.handle)
 
@@ -219,7 +300,9 @@ class Claim:
         retry = self._attempts.after(_response_of(error), clock.now(), server.reached, server.failing_since)
         return SEND if retry is IMMEDIATELY else Setback(error, retry)
 
-    def _lease_for(self, since: float, grant: dict[str, Any]) -> Lease | Setback:
+    def _lease_for(
+        self, since: float, grant: dict[str, Any], shared_grant: SharedGrant | None = None
+    ) -> Lease | Setback:
         assert self._entry
         spec = self._spec
         try:
@@ -237,6 +320,8 @@ class Claim:
                 guards_rows=spec.guards_rows,
                 owner=self._owner,
                 is_stranger=spec.is_stranger,
+                shared_grant=shared_grant,
+                is_heir=self._is_handed_over(grant["handle"]),
             )
         except RuntimeError as no_thread:  # for the lease's timers
             return Setback(no_thread, None)
@@ -249,12 +334,13 @@ class Claim:
 
     def _steps(self) -> Steps[Lease]:
         """Yield requests while the lock is held by others. Then let acquire continue from _next."""
+        self._follow_hand_over()
         while self._next is SEND and self._may_send_now():
             wait = self._next_wait()
             turn = self._long_wait_turn() if wait else self._try_turn(urgent=False)
             timeout = wait + self._timeout()
             body = self._acquire_body(wait)
-            outcome = yield Request("acquire", self._key, body, timeout, SINGLE_USE, turn, self.abort)
+            outcome = yield Request("acquire", self._key, body, timeout, self._header(), turn, self.abort)
 
             if outcome is None:
                 self._attempts.not_sent()
@@ -272,6 +358,8 @@ class Claim:
         # If the previous waiter failed, _acquire must decide whether this one fails with the same error.
         has_turn = self._key_turn.came and not self._key_turn.failure_ahead
         if self.wait and not has_turn:  # A try-lock skips the queue.
+            return False
+        if self._key_turn.inherited:  # It has come just now, and _acquire takes it up.
             return False
         return not self._keeper.closed
 
@@ -325,7 +413,8 @@ class Claim:
             # Leave the local queue only after any withdrawal, because leaving lets the next waiter send. If
             # that waiter was cancelled together with this one, it then has time to notice, and sends no
             # needless request.
-            self._key_turn.leave()
+            if self._leave_queue():
+                self._release_inherited()
             self._keeper.waits.discard(self)
 
         if lease and not self._keeper.closed:
@@ -347,16 +436,26 @@ class Claim:
         except AbortedError as aborted:
             raise self.abort.error or aborted from None
 
-    def _acquire(self, urgent: bool) -> Lease:
-        if self.wait and not self._key_turn.wait(self._attempts.ends_at - clock.now(), self.abort):
+    def _await_turn(self) -> None:
+        turn = self._key_turn
+        hopes_for = self._join_queue()
+        if hopes_for < math.inf and not turn.wait(hopes_for, self.abort):
+            turn.stop_hoping()
+
+        if not turn.wait(self._attempts.ends_at - clock.now(), self.abort):
             # The wait expired in the local queue. Try once anyway: only the store knows if the key is held.
-            self._key_turn.leave()
+            turn.leave()
+
+    def _acquire(self, urgent: bool) -> Lease:
+        if self.wait:
+            self._await_turn()
 
         failure = self._key_turn.failure_ahead
         if failure and self._attempts.shares_failure(clock.now(), self._server.reached):
             raise UnavailableError(failure, key=self._key)
 
         try:
+            self._follow_hand_over()
             return self._send_until_granted(urgent)
         except BlockedError as error:
             # Don't raise a LockHeldError, which the caller would take as proof that the job has run.
@@ -443,9 +542,19 @@ class Claim:
             return self._attempt(0, timeout)
 
     def _attempt(self, wait: float, timeout: float) -> dict[str, Any]:
-        return self._server.send("acquire", self._key, self._acquire_body(wait), wait + timeout, self.abort)
+        body = self._acquire_body(wait)
+        return self._server.send(
+            "acquire", self._key, body, wait + timeout, self.abort, header=self._header()
+        )
 
     # Requests
+
+    def _header(self) -> str:
+        """Return the header of the next acquire request."""
+        turn = self._key_turn
+        can_bequeath = bool(turn.kin) and turn.came and not turn.inherited
+        self._asks_for_block = can_bequeath and wants_block(self._was_queued, followers=turn.callers() - 1)
+        return HAND_OVER if self._asks_for_block else SINGLE_USE
 
     def _renew(self, handle: str, timeout: float, native: bool) -> dict[str, Any]:
         abort = None if native else self.abort
@@ -486,21 +595,40 @@ class Claim:
     def _closed_error(self) -> PawlError:
         return PawlError(f"acquire {self._key!r}: the client is closed", key=self._key)
 
-    def _is_inherited(self) -> bool:
+    def _is_forked(self) -> bool:
         """Report whether this is a forked child's copy of the claim."""
         return os.getpid() != self._keeper.pid
 
     def withdraw(self) -> None:
         """Remove the claim from the store's queue, and release its lock if it was granted."""
-        if self._attempts.last_wait is None:  # Nothing was sent.
-            return
-        if self._is_inherited():  # The claim, and any lock that it gets, belongs to the parent.
+        if self._is_forked():  # The claim, and any lock that it gets, belongs to the parent.
             return
 
         if self._entry:
             self._keeper.holdings.remove(self._entry)
+        self._key_turn.refuse_inheritance()
+        self._release_inherited()
+
+        if self._attempts.last_wait is None:  # Nothing was sent.
+            return
         with suppress(PawlError):
             self._server.send_last("withdraw", self._key, self._body(0))
+
+    def _release_inherited(self) -> None:
+        """Release the grant of a hand-over, if one has come."""
+        shared: SharedGrant | None = self._key_turn.inherited
+        if not shared or self._is_forked():
+            return
+
+        shared.end()
+        with suppress(PawlError):
+            self._server.send_last("release", self._key, {"handle": shared.handle})
+
+    def _release_inherited_soon(self) -> None:
+        try:
+            workers.start(self._release_inherited)
+        except RuntimeError:  # No thread could be started. Blocking the loop is better than a locked key.
+            self._release_inherited()
 
     def _withdraw_later(self) -> None:
         """Withdraw the claim in the background: after a second, and again once its last request has expired.
@@ -538,6 +666,11 @@ class Claim:
         body: dict[str, object] = {"handle": handle, "retry": True}  # No job has run under this grant.
         with suppress(PawlError):
             self._server.send("release", self._key, body, self._response_timeout)
+
+
+def _is_too_late(grant: Grant) -> bool:
+    """Report whether less than a third of the lease is left for its first renewal."""
+    return clock.now() >= grant.since + usable(grant.fields["left_ms"]) * 2 / 3
 
 
 def _response_of(error: Exception) -> Response:

@@ -54,7 +54,7 @@ class Order:
         wait = 0 if self._enclosing else self._wait
         events = self.spec.session.events(self.spec.key, wait)
         owner = task_leases.current_owner(self.abort)
-        return Claim(self.spec, wait, self._wait, self.abort, self._began, events, owner)
+        return Claim(self.spec, wait, self._wait, self.abort, self._began, events, owner, is_alone=True)
 
     def events(self) -> AcquireEvents | None:
         """Return what reports a wait that begins now."""

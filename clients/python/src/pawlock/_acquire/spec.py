@@ -22,6 +22,7 @@ class Spec(NamedTuple):
     slots: int | None = None  # set for a semaphore
     shared: bool = False  # set for a read lock
     every_ms: int | None = None  # set for a once job
+    hands_over: bool = False  # whether its callers may share a grant, unless it is part of a multi
     is_stranger: bool = False  # whether it simulates another client, for MemoryClient.occupy
 
     @property

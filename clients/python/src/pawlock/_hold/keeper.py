@@ -96,6 +96,7 @@ class Keeper:
         self.warnings = Warnings(lambda: waits or leases)
         self.deadlines = Timers(partial(_recover, self.skipped_exits, self.warnings))
         self.renewals = ParallelTimers()
+        self.streaks = Timers()  # They are due within milliseconds, and each wake-up scans all timers.
         self.holdings = ClientHoldings(self.deadlines, self.renewals)
 
         self.lobby = Lobby()  # guarded by lobby_mutex, which may be taken under a lease's mutex

@@ -24,6 +24,7 @@ from .._errors import LockLostError, PawlError, UnavailableError, may_have_arriv
 from .._observe.events import AcquireEvents, LeaseEvents
 from .._requests.responses import GoneError
 from .._requests.server import DETACH, LAST_TIMEOUT, SINGLE_USE, Server
+from .._rules.handle import with_token
 from .._rules.holdings import Entry
 from .._rules.job_run import JobRun
 from .._rules.pace import Pace
@@ -37,6 +38,7 @@ from .holding import Holding
 from .keeper import Keeper, Runner
 from .lost_event import LostEvent
 from .resume_lock import ResumeLock
+from .shared_grant import SharedGrant
 
 RELEASE_FOR = 15.0
 RELEASE_TIMEOUT = 5.0
@@ -65,6 +67,7 @@ class Lease(Held):
         "_entry",
         "_events",
         "_exit_watches",
+        "_is_heir",
         "_job",
         "_mutex",
         "_on_end",
@@ -72,6 +75,7 @@ class Lease(Held):
         "_release_is_owed",
         "_resume_lock",
         "_resumed",
+        "_shared_grant",
         "_term",
         "_warned_of_failed_release",
     )
@@ -104,6 +108,8 @@ class Lease(Held):
         resume_lock: ResumeLock | None = None,
         owner: task_leases.Owner | None = None,
         is_stranger: bool = False,
+        shared_grant: SharedGrant | None = None,
+        is_heir: bool = False,
     ) -> None:
         key = entry.key
         super().__init__(repr(key), key if guards_rows else None)
@@ -123,6 +129,8 @@ class Lease(Held):
         self._label = label
         self._resumed = resumed
         self._is_stranger = is_stranger  # whether MemoryClient.occupy has acquired it
+        self._shared_grant = shared_grant  # set if it is part of a streak
+        self._is_heir = is_heir  # whether a hand-over has given it a later token than the handle has
         # SINGLE_USE tells the server that the claim's id will not be used again. A resumed lease can't
         # guarantee that, because another process generated the id.
         self._release_header = "" if resumed else SINGLE_USE
@@ -130,7 +138,7 @@ class Lease(Held):
         # Guards the fields below. Lock order: this mutex first, then that of keeper.deadlines,
         # keeper.renewals or keeper.holdings.
         self._mutex = original("RLock")()
-        self._term = Term(since, grant["left_ms"], max_hold)
+        self._term = Term(since, grant["left_ms"], max_hold, held_since=clock.now() if is_heir else None)
         self._pace = Pace(grant, since)
         self._job = JobRun(once, resumed)
         self._events: LeaseEvents | None = None
@@ -286,6 +294,9 @@ class Lease(Held):
 
     def _send_renewal(self, timeout: float, header: str = "", native: bool = False) -> PawlError | None:
         """Send one renewal, and return its error if it fails."""
+        if self._shared_grant:
+            self._shared_grant.note_renewal()
+
         body: dict[str, object] = {"handle": self._handle}
         send = partial(
             self._server.send, "renew", self.key, body, header=header, native=native, check=self.check
@@ -443,6 +454,9 @@ class Lease(Held):
             return Finish(self._deliver_events, observer_may_block)
 
         began = clock.now()
+        if self._give_to_waiter():
+            return Finish(partial(self._release, began, None), observer_may_block)
+
         outcome = None
         if not self._term.loss_message:  # _release has its own request for a lost lease.
             body = self._release_body()
@@ -455,24 +469,34 @@ class Lease(Held):
         may_block = observer_may_block or not is_confirmed or self._resume_lock is not None
         return Finish(partial(self._release, began, outcome), may_block)
 
+    def _give_to_waiter(self) -> bool:
+        """Hand the grant of this stopped lease over, or end its streak. Report whether it has an heir."""
+        if not (shared := self._shared_grant):
+            return False
+
+        if self._has_heir():
+            return True
+        # Client.close may begin after this check, and release the grant. The heir then fails like any waiter.
+        if self._may_hand_over() and shared.hand_over():
+            return True
+        shared.end()
+        return False
+
+    def _may_hand_over(self) -> bool:
+        if self._term.loss_message or self._keeper.closed:
+            return False
+        return not self._job.stays_due()  # Its acquire was given up, and may still be withdrawn.
+
+    def _has_heir(self) -> bool:
+        """Report whether the grant is another caller's now, so that this lease must not release it."""
+        return self._shared_grant is not None and self._shared_grant.was_handed_over_by(self.token)
+
     def _release(self, began: float, first_try: Outcome) -> None:
-        """Release the lock in the store, unless first_try has succeeded. Then tell the observer."""
+        """Hand the lock over, or release it unless first_try has succeeded. Then tell the observer."""
         failure: BaseException | None = None
         try:
-            if self._term.loss_reason == "closed":  # The process may be about to exit.
-                self._send_last_release()
-            elif self._term.loss_message:
-                # Release even a lost lease. The store may have applied a renewal whose response did not
-                # arrive in time, and would then keep the key locked.
-                with suppress(PawlError):
-                    with suppress(GoneError):
-                        self._send_release(1)
-                    self._release_resume_lock()
-            else:
-                if not isinstance(first_try, dict):
-                    failure = self._release_with_retries(began, first_try)
-                if not failure:
-                    self._release_resume_lock()
+            if not self._give_to_waiter():
+                failure = self._release_in_store(began, first_try)
         except BaseException as interrupt:
             # A signal handler has raised, perhaps before the request was sent. Nothing else would release
             # this lease, not even Client.close.
@@ -486,6 +510,27 @@ class Lease(Held):
             if not self._term.loss_message:
                 self._break_cycles()
             self._report_release(failure)
+            if self._shared_grant:  # This comes last, so that the observer hears of the heir afterwards.
+                self._shared_grant.wake_heir()
+
+    def _release_in_store(self, began: float, first_try: Outcome) -> PawlError | None:
+        """Return the error if the lease was valid, and the server never confirmed its release."""
+        failure = None
+        if self._term.loss_reason == "closed":  # The process may be about to exit.
+            self._send_last_release()
+        elif self._term.loss_message:
+            # Release even a lost lease. The store may have applied a renewal whose response did not
+            # arrive in time, and would then keep the key locked.
+            with suppress(PawlError):
+                with suppress(GoneError):
+                    self._send_release(1)
+                self._release_resume_lock()
+        else:
+            if not isinstance(first_try, dict):
+                failure = self._release_with_retries(began, first_try)
+            if not failure:
+                self._release_resume_lock()
+        return failure
 
     def _release_with_retries(self, began: float, first_failure: PawlError | None) -> PawlError | None:
         """Send the release, with retries. Return the last error if the server never confirmed it."""
@@ -602,7 +647,7 @@ class Lease(Held):
 
     def _send_last_release(self) -> None:
         """Send an unfinished release, without the usual retries. Warn if the key may stay locked."""
-        if self not in self._keeper.releasing:
+        if self not in self._keeper.releasing or self._has_heir():
             return
 
         try:
@@ -655,7 +700,7 @@ class Lease(Held):
 
         self._keeper.end_block(self)
         self._report_release(None)
-        return str(self._handle)
+        return with_token(self._handle, self.token) if self._is_heir else str(self._handle)
 
     def _renew_to_detach(self) -> PawlError | None:
         return self._send_renewal(self._pace.detach_timeout(), DETACH)

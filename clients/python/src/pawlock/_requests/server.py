@@ -27,6 +27,7 @@ from .turns import Abort, Turn, at_once
 # Request headers. Each is sent with the value "true".
 SINGLE_USE = "Pawl-Single-Use"
 DETACH = "Pawl-Detach"
+HAND_OVER = "Pawl-Hand-Over"
 
 LOOK_TIMEOUT = 12.0  # The server gives its store ten seconds.
 
@@ -54,6 +55,7 @@ class Server:
 
         # True once a shared server accepts a connection, or a private server's store responds.
         self.reached = False
+        self.has_blocks = True  # False once a grant has lacked the tokens that hand-overs need.
 
         # The current outage. A response from the store resets these.
         self.failing_since = math.inf  # when the first acquire that failed was sent

@@ -5,8 +5,8 @@ A queue only delays requests. The store alone decides who holds a lock.
 The queues have these effects, also in the Node package:
 
 - A try skips the queue of a key's waiters, and a waiter that times out in that queue makes one try.
-- Timed waiters that arrive together are served in any order. On a saturated key, untimed waiters
-  can wait ten times longer.
+- Timed waiters first wait briefly for a hand-over. After that, they are served in any order. On
+  a saturated key, untimed waiters can wait ten times longer.
 - In a burst, a call can return after its wait limit, because its last try needs a turn.
 - All keys share the cap on tries. If one shard of a Redis Cluster is frozen, many tries that hang
   on it delay tries on the other shards, even if you pass a Redis client.
@@ -92,18 +92,20 @@ class _Queue:
         self.waiting: OrderedDict[Turn, None] = OrderedDict()
         self.answers = 0  # how many turns have ended without a failure
 
+    def head(self) -> Turn | None:
+        """Return the first waiting turn, after dropping those at the front that are cancelled."""
+        while waiters := self.urgent or self.waiting:
+            head = next(iter(waiters))
+            if not head.is_cancelled():
+                return head
+            del waiters[head]
+        return None
+
     def admit_waiters(self, failure: UnavailableError | None) -> list[Turn]:
         """Admit the turns that now fit, in order, and return them."""
         admitted = []
-        while waiters := self.urgent or self.waiting:
-            head = next(iter(waiters))
-            if head.is_cancelled():
-                del waiters[head]
-                continue
-            if not head.fits(self):
-                break
-
-            del waiters[head]
+        while (head := self.head()) and head.fits(self):
+            del (self.urgent or self.waiting)[head]
             head.admit(self, failure)
             admitted.append(head)
         return admitted
@@ -175,10 +177,11 @@ class Turn:
 
     def leave(self, failure: UnavailableError | None = None) -> None:
         """Leave the queue, and wake the turns that now fit. Calling it twice is safe."""
-        if (queue := self._queue) is None:
+        if self._queue is None:
             return
 
         with self._mutex:
+            queue = self._queue  # Read it under the mutex, because a KeyTurn can move to another.
             self._wake = self._cancelled = None
             was_admitted = queue.going.pop(self, 0)
             if not was_admitted:
@@ -211,8 +214,9 @@ class Turn:
             wake()
 
     def _join(self) -> _Queue:
-        if queue := self._queue:
-            return queue
+        return self._queue or self._join_named_queue()
+
+    def _join_named_queue(self) -> _Queue:
         with self._mutex:
             queue = self._queue = self._queues[self._name] = self._queues.get(self._name) or _Queue()
             if queue.urgent or queue.waiting or not self.fits(queue):
@@ -229,14 +233,82 @@ class KeyTurn(Turn):
     Only that many waiters send requests concurrently, because two requests could overtake each other and
     break the FIFO order. Waiters with a time limit accept that risk: sent one after another, they would join
     the store's queue too late. They have a separate queue, or they would time out behind the other waiters.
+
+    An admitted turn can bequeath its grant to the first waiter, if both have the same kin. A turn whose kin
+    is None takes no part in that. A timed turn with a kin begins in a third queue, whose hopeful waiters ask
+    one at a time, and stays there until stop_hoping.
     """
 
-    def __init__(self, store: object, key: str, capacity: int, shares: int, timed: bool) -> None:
-        weight = 1 if timed else max(capacity // shares, 1)
-        super().__init__((store, "key", timed, key), capacity, weight, group="keys")
+    def __init__(
+        self, store: object, key: str, capacity: int, shares: int, timed: bool, kin: object = None
+    ) -> None:
+        kind = "untimed" if not timed else "hopeful" if kin else "timed"
+        weight = 1 if kind == "timed" else max(capacity // shares, 1)
+        super().__init__((store, "key", kind, key), capacity, weight, group="keys")
+        self._timed_name = store, "key", "timed", key
+        self._capacity = capacity
         self._shares = shares
-        self._timed = timed
+        self._timed = kind == "timed"
         self._long_waits = long_waits(capacity)
+
+        self.kin = kin
+        self.inherited: Any = None  # the grant that was bequeathed to this turn
+        self.heirs = 0  # how many turns this one has bequeathed its grant to
+        self._sleeping_heir: KeyTurn | None = None
+
+    def callers(self) -> int:
+        """Return how many turns the queue has, including this one."""
+        queue = self._join()
+        return len(queue.going) + len(queue.waiting)
+
+    def stop_hoping(self) -> None:
+        """Move to the queue of the timed waiters, if this turn is still waiting."""
+        with self._mutex:
+            if not self._queue or self not in self._queue.waiting:
+                return
+
+            del self._queue.waiting[self]
+            self.kin = None
+            self._name = self._timed_name
+            self._timed = True
+            self._weight = 1
+            self._room = self._capacity - 1
+            self._join_named_queue()
+
+        if self.came:
+            self.wake()
+
+    def bequeath(self, grant: object) -> bool:
+        """Give grant to the first waiter, and report whether it could take it. Then call wake_heir."""
+        with self._mutex:
+            queue = self._join()
+            if self not in queue.going:  # The next waiter may be asking the store already.
+                return False
+            heir = queue.head()
+            if not isinstance(heir, KeyTurn) or heir.kin != self.kin:
+                return False
+
+            # A signal handler can't run between these lines, because they call no function.
+            del queue.waiting[heir]
+            heir.inherited = grant
+            self._sleeping_heir = heir
+            self.heirs += 1
+            return True
+
+    def wake_heir(self) -> None:
+        if not (heir := self._sleeping_heir):
+            return
+
+        heir.came = True
+        heir.wake()
+        with self._mutex:
+            if self._sleeping_heir is heir:  # Otherwise it has run, and has an heir itself.
+                self._sleeping_heir = None
+
+    def refuse_inheritance(self) -> None:
+        """After this call, inherited does not change."""
+        with self._mutex:
+            self.kin = None
 
     def fits(self, queue: _Queue) -> bool:
         if not super().fits(queue):

@@ -35,6 +35,13 @@ def parse(text: str) -> Handle:
     )
 
 
+def with_token(text: str, token: int) -> str:
+    """Return the handle of a lease that a hand-over has given a later token of text's grant."""
+    fields = json.loads(base64.urlsafe_b64decode(text.removeprefix("pawl1.") + "=="))
+    encoded = base64.urlsafe_b64encode(json.dumps({**fields, "f": token}).encode())
+    return "pawl1." + encoded.decode().rstrip("=")
+
+
 def _ttl_ms(fields: dict[object, object]) -> int:
     ttl = fields.get("t")
     if not isinstance(ttl, int):

@@ -14,10 +14,11 @@ class Term:
 
     __slots__ = ("expires_at", "loss_message", "loss_reason", "max_hold", "max_hold_at", "released")
 
-    def __init__(self, since: float, left_ms: int, max_hold: float) -> None:
+    def __init__(self, since: float, left_ms: int, max_hold: float, held_since: float | None = None) -> None:
+        """max_hold counts from held_since, if a hand-over has brought the grant later than since."""
         self.expires_at = since + usable(left_ms)
         self.max_hold = max_hold
-        self.max_hold_at = since + max_hold
+        self.max_hold_at = (since if held_since is None else held_since) + max_hold
         self.loss_message = ""  # the text of the LockLostError. It is empty until the lease is lost.
         self.loss_reason = ""  # one word for the observer, such as "expired"
         self.released = False
