@@ -18,6 +18,7 @@ from .._runtime import clock, fanout, native
 from .._runtime.timers import ParallelTimers, Timers
 from .._runtime.warnings import Warnings
 from .holding import ClientHoldings
+from .renewal_limit import RenewalLimit
 
 CLOSE_FOR = 5.0
 STALLED_AFTER = 2.0  # After CLOSE_FOR, close continues until no release has succeeded for this long.
@@ -96,7 +97,8 @@ class Keeper:
         self.warnings = Warnings(lambda: waits or leases)
         self.deadlines = Timers(partial(_recover, self.skipped_exits, self.warnings))
         self.renewals = ParallelTimers()
-        self.streaks = Timers()  # They are due within milliseconds, and each wake-up scans all timers.
+        self.renewal_limit = RenewalLimit()
+        self.streaks = Timers()  # They start waiters, which must delay neither a renewal nor a loss.
         self.holdings = ClientHoldings(self.deadlines, self.renewals)
 
         self.lobby = Lobby()  # guarded by lobby_mutex, which may be taken under a lease's mutex

@@ -280,10 +280,45 @@ class Lease(Held):
             if self._has_ended():
                 return
 
+            is_retry = self._pace.is_unconfirmed
             self._pace.began(clock.now())
             self._schedule()
 
-        self._renew_automatically()
+        limit = self._keeper.renewal_limit
+        if limit.is_crowded() and self._renew_on_link():
+            return
+        limit.run(self._renew_unless_ended, is_retry)
+
+    def _renew_unless_ended(self) -> None:
+        if not self._has_ended():  # It may have waited for a thread.
+            self._renew_automatically()
+
+    def _renew_on_link(self) -> bool:
+        """Send a renewal that needs no thread, or return False."""
+        if self._pace.error:  # The link may be the cause, and only a thread can restart the server.
+            return False
+        if self._resume_lock:  # It needs two requests.
+            return False
+        if self._events and self._events.may_block:  # The observer would delay the link's other responses.
+            return False
+
+        def note(outcome: dict[str, Any] | PawlError) -> None:
+            if isinstance(outcome, PawlError):
+                self._note_failed_renewal(outcome, native=True)
+            else:
+                self._note_renewal(outcome, sent, native=True)
+
+        self._end_hand_overs()
+        sent = clock.now()
+        timeout = self._pace.automatic_timeout()
+        # Each write gives up the GIL, and a busy event loop keeps that for milliseconds.
+        more_follow = self._keeper.renewals.has_due()
+        return self._server.renew_on_link(self.key, self._handle, timeout, note, more_follow)
+
+    def _end_hand_overs(self) -> None:
+        """Call it before each renewal, because no heir would learn the response."""
+        if self._shared_grant:
+            self._shared_grant.note_renewal()
 
     def _renew_automatically(self) -> PawlError | None:
         return self._send_renewal(self._pace.automatic_timeout(), native=True)
@@ -294,9 +329,7 @@ class Lease(Held):
 
     def _send_renewal(self, timeout: float, header: str = "", native: bool = False) -> PawlError | None:
         """Send one renewal, and return its error if it fails."""
-        if self._shared_grant:
-            self._shared_grant.note_renewal()
-
+        self._end_hand_overs()
         body: dict[str, object] = {"handle": self._handle}
         send = partial(
             self._server.send, "renew", self.key, body, header=header, native=native, check=self.check

@@ -17,7 +17,7 @@ from .._observe.store_watch import StoreWatch
 from .._rules.attempts import RETRY_FOR
 from .._runtime import clock, signals
 from .._transport.connection import Connection
-from .._transport.link import Link
+from .._transport.link import Exchange, Link, Response
 from .._transport.pool import Pool, pool_of
 from .._transport.private import PrivateServer
 from .._transport.shared import SharedServer
@@ -157,6 +157,28 @@ class Server:
         """Return the link for asyncio requests, which need no worker thread, or None."""
         place = self._place
         return place.link() if isinstance(place, PrivateServer) else None
+
+    def renew_on_link(
+        self,
+        key: str,
+        handle: str,
+        timeout: float,
+        on_outcome: Callable[[dict[str, Any] | PawlError], None],
+        more_follow: bool,
+    ) -> bool:
+        """Send a renewal without waiting for it, or return False if there is no link.
+
+        on_outcome gets what send would return or raise. It is called from any thread, and must not block.
+        """
+        if not (link := self.link()):
+            return False
+        sent = clock.now()
+
+        def on_response(response: Response) -> None:
+            on_outcome(self.outcome_of("renew", key, sent, response or OSError("it could not be sent")))
+
+        link.send(Exchange("renew", "", {"handle": handle}, timeout), on_response, more_follow)
+        return True
 
     def outcome_of(
         self, op: str, key: str, sent: float, response: tuple[int, bytes] | OSError

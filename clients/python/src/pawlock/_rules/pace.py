@@ -18,7 +18,7 @@ def _pace(answer: dict[str, Any]) -> float:
 class Pace:
     """When the next automatic renewal is due, and how long a renewal may take."""
 
-    __slots__ = ("error", "renewal_at", "usable_ttl")
+    __slots__ = ("error", "is_unconfirmed", "renewal_at", "usable_ttl")
 
     def __init__(self, grant: dict[str, Any], since: float) -> None:
         self.usable_ttl = _pace(grant)
@@ -26,10 +26,12 @@ class Pace:
 
     def began(self, now: float) -> None:
         """Record that a renewal is about to be sent. The next one is due soon, in case this one hangs."""
+        self.is_unconfirmed = True
         self.renewal_at = now + self.usable_ttl / 6
 
     def renewed(self, answer: dict[str, Any], sent: float) -> None:
         self.error = ""  # that of the last renewal, if it has failed
+        self.is_unconfirmed: bool = False  # whether an automatic renewal has begun since
         self.renewal_at = sent + _pace(answer) / 3 * random.uniform(0.8, 1)
 
     def failed(self, error: str, now: float) -> None:

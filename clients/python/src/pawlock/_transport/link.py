@@ -107,8 +107,11 @@ class Link:
             return False
         return self._reading.locked() or clock.now() < self._idle_since + IDLE_FOR
 
-    def send(self, exchange: Exchange, on_response: OnResponse) -> None:
-        """Send exchange. on_response is called exactly once, from any thread, and must not block."""
+    def send(self, exchange: Exchange, on_response: OnResponse, more_follow: bool = False) -> None:
+        """Send exchange. on_response is called exactly once, from any thread, and must not block.
+
+        With more_follow, it is written together with the next request, or else after FLUSH_EVERY.
+        """
         try:
             self._open[exchange] = on_response
             if not self._broken and self._reading.acquire(blocking=False):
@@ -117,7 +120,8 @@ class Link:
                 self._settle(exchange, None)
             else:
                 self._queue.append(exchange)
-                self._flush_soon()
+                if not more_follow:
+                    self._flush_soon()
         except BaseException:  # A signal handler has raised, possibly before the reader was started.
             self._break(OSError("a request was interrupted"))
             raise
