@@ -43,6 +43,7 @@ func TestPythonTasksShareOneConnectionOnUvloopAndRedlock(t *testing.T) {
 	usual := []string{
 		"cancelled_tasks_leave_no_key_held", "tasks_and_threads_exclude_each_other",
 		"a_release_is_written_while_its_loop_is_blocked", "a_killed_child_fails_no_task",
+		"a_killed_child_fails_no_caller_of_a_hot_key",
 	}
 	for _, name := range threadlessCases(t) {
 		if !slices.Contains(usual, name) && os.Getenv("PAWL_SOAK") == "" {

@@ -1,4 +1,4 @@
-"""A release passes its grant to the client's next waiter. The clock stands still, so a streak stays recent."""
+"""A release passes its grant to the client's next waiter. The clock stands still, so it stays recent."""
 
 import asyncio
 import base64

@@ -31,7 +31,7 @@ class Pace:
 
     def renewed(self, answer: dict[str, Any], sent: float) -> None:
         self.error = ""  # that of the last renewal, if it has failed
-        self.is_unconfirmed: bool = False  # whether an automatic renewal has begun since
+        self.is_unconfirmed = False  # whether an automatic renewal has begun since
         self.renewal_at = sent + _pace(answer) / 3 * random.uniform(0.8, 1)
 
     def failed(self, error: str, now: float) -> None:

@@ -53,7 +53,7 @@ class Streak:
     def __init__(self, grant: dict[str, Any], since: float, received_at: float) -> None:
         round_trip = received_at - since
         recent = min(max(RECENT_TRIPS * round_trip, SHORTEST_STREAK), LONGEST_STREAK)
-        self._ends_at = min(received_at + recent, since + grant["left_ms"] / 1000 / STREAKS_PER_TERM)
+        self._ends_at: float = min(received_at + recent, since + grant["left_ms"] / 1000 / STREAKS_PER_TERM)
         self._is_over = False
 
         # Until then, the callers behind the streak send nothing. That is later than the last hand-over, so
