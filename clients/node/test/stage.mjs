@@ -40,13 +40,13 @@ export function stage(t, options) {
   t.mock.method(packageTimers, "setTimeout", after);
   t.mock.method(packageTimers, "clearTimeout", (timer) => due.delete(timer));
   t.mock.method(packageTimers, "setInterval", () => {}); // It only keeps the process alive during a run.
-  t.mock.method(http, "request", (url, { agent }, respond) => {
+  t.mock.method(http, "request", (url, { agent, headers }, respond) => {
     const r = new EventEmitter().on("close", () => (s.open = s.open.filter((other) => other !== r)));
     r.destroy = (error) => r.emit("error", error) && r.emit("close");
     r.answer = (statusCode, body = grant) =>
       r.emit("close") && respond(Object.assign(Readable.from([JSON.stringify(body)]), { statusCode }));
     r.end = (body = "{}") => {
-      s.sent.push(Object.assign(r, JSON.parse(body), { agent, op: /v1\/(\w+)/.exec(url)[1] }));
+      s.sent.push(Object.assign(r, JSON.parse(body), { agent, headers, op: /v1\/(\w+)/.exec(url)[1] }));
       s.open.push(r);
       if (s.serve) s.serve(r);
       else if (s.status === "refused") r.destroy(new Error("refused"));

@@ -1,5 +1,6 @@
 import { LockHeldError, OverrunError, type PawlError, UnavailableError, withHolder, withKey } from "../errors.js";
-import type { LeaseOptions, RenewedLease } from "../hold/lease.js";
+import { type LeaseOptions, RenewedLease } from "../hold/lease.js";
+import type { Succession } from "../hold/succession.js";
 import { closedError } from "../requests/server.js";
 import { Attempts, IMMEDIATELY, type Retry } from "../rules/attempts.js";
 import { usable } from "../rules/term.js";
@@ -12,6 +13,7 @@ import { Outage } from "../store/outage.js";
 import { BlockedError, GoneError, OverdueError, responseOf } from "../store/protocol.js";
 import type { ClaimFields, Grant } from "../store/store.js";
 import type { Turn } from "../store/turns.js";
+import { KeyPlace } from "./key-place.js";
 import { OutageWarning } from "./outage-warning.js";
 import type { Session } from "./spec.js";
 import { accept, WithheldGrant } from "./withheld.js";
@@ -39,6 +41,8 @@ export interface Waiting {
   readonly urgent?: boolean;
   /** The claim sends a single request, and its caller decides what follows an error. */
   readonly isProbe?: boolean;
+  /** The lease may come from a hand-over, and end in one. */
+  readonly handover?: boolean;
   /** Called when a grant is withheld. */
   readonly onRivals?: () => void;
 }
@@ -54,6 +58,8 @@ export class Claim {
   readonly #now = stopwatch();
   readonly #attempts: Attempts;
   #warning?: OutageWarning;
+  /** A try has none, because it skips the key's queue. */
+  #place?: KeyPlace;
 
   constructor(
     private readonly session: Session,
@@ -83,9 +89,7 @@ export class Claim {
     if (keeper.closing) throw closedError("acquire", this.fields.key);
 
     const ended = new Cancellation();
-    // Timed waiters have their own local queue. Any signal counts, because it may be AbortSignal.timeout.
-    const timed = this.waiting.waitMs < Infinity || signals.length > 0;
-    const lease = this.#acquireOrWithdraw(timed, ended);
+    const lease = this.#acquireOrWithdraw(signals.length > 0, ended);
 
     const abort = (): void => ended.abort(signals.find(({ aborted }) => aborted)?.reason);
     const close = (): Promise<unknown> => {
@@ -104,17 +108,17 @@ export class Claim {
     }
   }
 
-  async #acquireOrWithdraw(timed: boolean, signal: Cancellation): Promise<RenewedLease> {
-    const { key, slots = 1, shared } = this.fields;
-    const mostHolders = shared ? Infinity : slots;
-    const mayWait = this.waiting.waitMs > 0; // A try-lock skips the local queue.
-    const turn = mayWait ? this.session.server.queues.joinKey(key, mostHolders, timed) : undefined;
+  async #acquireOrWithdraw(hasSignal: boolean, signal: Cancellation): Promise<RenewedLease> {
+    const { waitMs, handover = false } = this.waiting;
+    if (waitMs > 0) this.#place = new KeyPlace(this.session.server, this.fields, { waitMs, hasSignal, handover });
+    const place = this.#place;
 
     try {
       // If the wait expires in the local queue, try once anyway: only the store knows whether the key is held.
-      if (turn && !turn.came) await this.#awaitTurn(turn, signal);
+      if (place?.mustWait) await place.wait((turn, limitMs) => this.#awaitTurn(turn, signal, limitMs));
+      if (place?.inherited) return this.#inherit(place.inherited, signal);
 
-      const outage = turn?.queue.outage ?? new Outage();
+      const outage = place?.outage ?? new Outage();
       for (;;) {
         const granted = await this.#retryUntilGranted(outage, signal);
         if (!(granted instanceof WithheldGrant)) return granted;
@@ -124,6 +128,9 @@ export class Claim {
         if (lease) return lease;
       }
     } catch (error) {
+      // Only an abort makes an heir fail. Nothing is awaited between this line and the end of a claim that is still queued.
+      if (place?.inherited) await this.#renounce(place.inherited);
+
       // A request that was aborted, or got no response, may have left the claim in the store.
       const { hasSent } = this.#attempts;
       const outcomeUnknown = signal.aborted || error instanceof UnavailableError;
@@ -137,8 +144,23 @@ export class Claim {
       if (error instanceof OverdueError) throw this.#explainOverdue(error);
       throw error;
     } finally {
-      turn?.leave();
+      place?.leave();
     }
+  }
+
+  /** Returns the next lease of a streak. It takes its giver's place in the Holdings, so it has no rivals. */
+  #inherit(succession: Succession, signal: Cancellation): RenewedLease {
+    signal.throwIfAborted(); // A close that has begun would not end the lease.
+
+    const { grant, sinceSent, holding } = succession;
+    return new RenewedLease(this.session, this.fields.key, grant, sinceSent, this.leaseOptions, holding, succession);
+  }
+
+  /** Releases a grant that was handed over while the claim was being aborted. */
+  async #renounce(succession: Succession): Promise<void> {
+    succession.end();
+    succession.holding.remove();
+    await this.#releaseUnused(succession.grant);
   }
 
   /** Returns undefined if the claim must start over. It gives back a grant that the caller does not get. */
@@ -178,11 +200,11 @@ export class Claim {
 
   /**
    * Waits in one of this process's queues, and returns true when this claim may send. If it is still queued when its wait
-   * is over, it leaves the queue and returns false.
+   * is over, or has lasted limitMs, it leaves the queue and returns false.
    */
-  async #awaitTurn(turn: Turn, signal: Cancellation): Promise<boolean> {
+  async #awaitTurn(turn: Turn, signal: Cancellation, limitMs = Infinity): Promise<boolean> {
     while (!turn.came) {
-      const left = this.waiting.waitMs - this.#now();
+      const left = Math.min(this.waiting.waitMs, limitMs) - this.#now();
       if (left <= 0) break;
       await turn.wait(left, signal);
     }
@@ -282,16 +304,19 @@ export class Claim {
     const sinceSent = stopwatch(); // Started only now, so that time in a local queue does not shorten the lease.
     const now = this.#now();
     const late_ms = this.#attempts.lateness(now);
+    const wantsBlock = this.#place?.wantsBlock ?? false;
     this.#attempts.sending(now, wait);
 
     try {
-      const body = { id: this.#id, wait_ms: wait, late_ms, ...this.fields };
+      const body = { id: this.#id, wait_ms: wait, late_ms, wantsBlock, ...this.fields };
       const grant = await this.session.server.post("acquire", key, body, wait + timeoutMs, signal);
       signal.throwIfAborted();
+      if (wantsBlock && grant.block === undefined) this.session.server.contact.forgoBlocks();
 
       // Accept the grant only if more than a third of its time is left, so that it can still be renewed.
       const acceptUntil = grant.waited_ms + (usable(grant.left_ms) * 2) / 3;
-      if (sinceSent() < acceptUntil) return accept(this.session, key, grant, sinceSent, this.leaseOptions);
+      const place = wantsBlock ? this.#place : undefined;
+      if (sinceSent() < acceptUntil) return accept(this.session, key, grant, sinceSent, this.leaseOptions, place);
 
       await this.#releaseUnused(grant);
     } catch (error) {

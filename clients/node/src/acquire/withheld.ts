@@ -10,19 +10,21 @@ import { clamp, jitter, stopwatch, type Stopwatch } from "../runtime/clock.js";
 import { sleep } from "../runtime/timers.js";
 import { GoneError } from "../store/protocol.js";
 import type { Answers, Grant } from "../store/store.js";
+import type { KeyPlace } from "./key-place.js";
 import type { Session } from "./spec.js";
 
 const SHORTEST_TIMEOUT = 2000;
 const LONGEST_TIMEOUT = 5000;
 
-/** Returns the lease of a grant, unless it has rivals. For sinceSent, see RenewedLease. */
+/** Returns the lease of a grant, unless it has rivals. For sinceSent, see RenewedLease. With place, it may begin a streak. */
 export function accept(
-  session: Session, key: string, grant: Grant, sinceSent: Stopwatch, options: LeaseOptions,
+  session: Session, key: string, grant: Grant, sinceSent: Stopwatch, options: LeaseOptions, place?: KeyPlace,
 ): RenewedLease | WithheldGrant {
   const holding = new Holding(session.holdings, { key, claim: grant.handle, shares: options.shares }, grant.left_ms);
   if (holding.hasRivals) return new WithheldGrant(session, key, grant, sinceSent, options, holding);
 
-  return new RenewedLease(session, key, grant, sinceSent, options, holding);
+  const succession = place?.beginStreak(grant, sinceSent, holding);
+  return new RenewedLease(session, key, grant, sinceSent, options, holding, succession);
 }
 
 /**

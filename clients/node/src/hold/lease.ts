@@ -1,6 +1,7 @@
 import { LockLostError, withKey } from "../errors.js";
 import type { Reporter } from "../observe/reporter.js";
 import { LOOKUP_TIMEOUT, type Server } from "../requests/server.js";
+import { withToken } from "../rules/handle.js";
 import { Pace } from "../rules/pace.js";
 import { wasLostBeforeRelease } from "../rules/release.js";
 import { Term } from "../rules/term.js";
@@ -18,6 +19,7 @@ import type { Keeper } from "./keeper.js";
 import type { LookUps } from "./look-up.js";
 import { type FailedRelease, Release } from "./release.js";
 import type { ResumeLock } from "./resume-lock.js";
+import type { Succession } from "./succession.js";
 
 const TICK = 500; // Timers stop during system suspend, so a lease checks the clock at least this often.
 
@@ -68,6 +70,8 @@ export class RenewedLease implements Lease {
   readonly #holding: Holding;
   readonly #registrations: Remove[];
   readonly #leaveRuns?: Remove;
+  /** Set if the grant has a block of tokens. */
+  readonly #succession?: Succession;
 
   // The deadlines and the renewals. All times are readings of #now.
   readonly #now: Stopwatch;
@@ -99,19 +103,22 @@ export class RenewedLease implements Lease {
    */
   constructor(
     owner: Owner, readonly key: string, grant: Grant, sinceSent: Stopwatch, options: LeaseOptions, holding: Holding,
+    succession?: Succession,
   ) {
     const { server, keeper } = owner;
-    this.token = grant.token;
+    this.token = succession?.token ?? grant.token;
     this.#server = server;
     this.#keeper = keeper;
     this.#lookUps = owner.lookUps;
     this.#handle = grant.handle;
     this.#options = options;
     this.#holding = holding;
+    this.#succession = succession;
     this.#provisional = options.provisional ?? false;
 
     this.#now = sinceSent;
-    this.#term = new Term(grant.waited_ms, grant.left_ms, options.maxHoldMs);
+    const heldSince = this.#isInherited() ? sinceSent() : grant.waited_ms;
+    this.#term = new Term(grant.waited_ms, grant.left_ms, options.maxHoldMs, heldSince);
     this.#pace = new Pace(grant.waited_ms, grant, options.autoRenew, jitter);
 
     Object.defineProperty(this, "signal", LAZY_SIGNAL);
@@ -197,7 +204,7 @@ export class RenewedLease implements Lease {
   readonly release = async (): Promise<void> => {
     this.#detectLoss(); // Do this first, because a lease no longer expires once its release has begun.
 
-    this.#released ??= this.#sendRelease().finally(() => this.#end());
+    this.#released ??= this.#handOverOrRelease().finally(() => this.#end());
     this.#resolveEnded?.(this.#released);
 
     await this.#released;
@@ -226,8 +233,14 @@ export class RenewedLease implements Lease {
     this.#resolveEnded?.(this.#released);
     this.#reportRelease();
     await this.#released;
-    return this.#handle.toString();
+
+    const handle = this.#handle.toString();
+    return this.#isInherited() ? withToken(handle, this.token) : handle;
   };
+
+  #isInherited(): boolean {
+    return this.#succession !== undefined && this.token !== this.#succession.grant.token;
+  }
 
   readonly fence = (transaction: Transaction, dialect: Dialect, resource = this.key): Promise<void> =>
     new Guard(dialect, resource, { key: this.key, token: this.token, shared: this.#options.shares > 1 }).run(transaction);
@@ -301,29 +314,38 @@ export class RenewedLease implements Lease {
     await this.release();
   };
 
-  #sendRelease(): Promise<void> {
+  async #handOverOrRelease(): Promise<void> {
+    const elapsed = stopwatch();
     clearTimeout(this.#timer);
     this.#renewalCancellation.abort();
+
+    // Release even a lost lease. The store may have applied a renewal whose response did not arrive in time, and would
+    // then keep the key locked.
+    if (this.#term.lossError) return await this.#releaseLostLease(this.#giveUpGrant());
+
+    // Avoid sending the release on a connection that the server has closed, where it would fail with an unknown outcome. If
+    // the retry then found the lock gone, the client would assume that the first request had released it, and would not
+    // report a lock that was really lost. This also lets the previous holder queue again, in time for a hand-over.
+    await noticeClosedConnections();
+
+    // The heir wakes in a later microtask, so the observer hears of this release first.
+    if (this.#succession?.handOver()) return this.#reportRelease();
+    await this.#releaseValidLease(this.#giveUpGrant(), elapsed);
+  }
+
+  /** Lets the client's other callers have the key, and returns the release to send. */
+  #giveUpGrant(): Release {
+    this.#succession?.end();
     this.#holding.remove();
 
     const retry = this.#retryAllowed || this.#provisional;
     const resumed = this.#options.resumeLock !== undefined;
     const body = { handle: this.#handle, retry, resumed };
-    const release = new Release(this.#server, this.key, body, this.#pace.intervalMs);
-
-    // Release even a lost lease. The store may have applied a renewal whose response did not arrive in time, and would
-    // then keep the key locked.
-    return this.#term.lossError ? this.#releaseLostLease(release) : this.#releaseValidLease(release);
+    return new Release(this.#server, this.key, body, this.#pace.intervalMs);
   }
 
   /** Retries during an outage, and marks the lease as lost if the store shows that it was. */
-  async #releaseValidLease(release: Release): Promise<void> {
-    const elapsed = stopwatch();
-    // Avoid sending the release on a connection that the server has closed, where it would fail with an unknown outcome. If
-    // the retry then found the lock gone, the client would assume that the first request had released it, and would not
-    // report a lock that was really lost.
-    await noticeClosedConnections();
-
+  async #releaseValidLease(release: Release, elapsed: Stopwatch): Promise<void> {
     let failure: Error | undefined;
     try {
       await release.send();
@@ -381,6 +403,7 @@ export class RenewedLease implements Lease {
 
   /** Finds out now whether the store still has the lock. */
   hurry(): void {
+    this.#succession?.end(); // A lease whose release has begun sends no renewal, but may be about to hand over.
     if (!this.#options.autoRenew) return void this.#renewIfGone();
 
     this.#pace.hurry();
@@ -401,6 +424,8 @@ export class RenewedLease implements Lease {
 
   /** Renews once, and returns the error if that fails. */
   async tryRenew(timeout = this.#pace.automaticTimeout(), detach = false): Promise<Error | undefined> {
+    this.#succession?.end(); // Only this lease learns the response, which may be a loss or a release request.
+
     const body = { handle: this.#handle, detach };
     const { doubt } = this.#holding;
     const sent = this.#now();

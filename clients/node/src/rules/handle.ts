@@ -27,6 +27,12 @@ export function parseHandle(text: string): ParsedHandle {
   throw new TypeError("this is not the handle of a single lock: pass the handle from detach() or pawl acquire. If it has commas, resume each part");
 }
 
+/** Returns the handle of a lease that has got a later token of the same grant. */
+export function withToken(text: string, token: bigint): string {
+  const fields = { ...handleFields(text), f: Number(token) };
+  return `pawl1.${Buffer.from(JSON.stringify(fields)).toString("base64url")}`;
+}
+
 /** Returns the JSON fields that Go's internal/handle defines. It throws unless text has the form of a handle. */
 export function handleFields(text: string): Record<string, unknown> {
   const json = Buffer.from(/^pawl1\.([\w-]+)$/.exec(text.trim())?.[1] ?? "", "base64url").toString();

@@ -16,9 +16,10 @@ export class Term {
   #lossError?: LockLostError;
   #lossReason = "";
 
-  constructor(grantedAt: number, leftMs: number, maxHoldMs: number) {
+  /** heldSince is later than grantedAt for a lease that comes from a hand-over. */
+  constructor(grantedAt: number, leftMs: number, maxHoldMs: number, heldSince = grantedAt) {
     this.#expiry = grantedAt + usable(leftMs);
-    this.#maxHoldEnd = grantedAt + maxHoldMs;
+    this.#maxHoldEnd = heldSince + maxHoldMs;
   }
 
   /** When the lease expires, unless it is renewed. */

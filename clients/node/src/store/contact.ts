@@ -2,6 +2,7 @@
 export class Contact {
   #reached = false;
   #hasWarned = false;
+  #hasBlocks = true;
 
   /** renewNow renews the client's leases on the given keys ahead of time, because the store may have lost them. */
   constructor(readonly renewNow?: (keys: Set<string>) => void, readonly watch?: StoreWatch) {}
@@ -19,6 +20,16 @@ export class Contact {
   noteServed(): void {
     this.#reached = true;
     this.#hasWarned = false;
+  }
+
+  /** Whether the store may reserve the blocks of tokens that hand-overs need. */
+  get hasBlocks(): boolean {
+    return this.#hasBlocks;
+  }
+
+  /** Ends this client's hand-overs for good, so that no caller waits for one in vain. */
+  forgoBlocks(): void {
+    this.#hasBlocks = false;
   }
 
   /** Emits the warning, unless another waiter has warned of the same outage. */

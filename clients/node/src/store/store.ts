@@ -28,6 +28,8 @@ export interface Grant {
   handle: Handle;
   /** The longest time between two renewals, whatever the TTL, if the store has such a limit. */
   renew_within_ms?: number;
+  /** How many tokens are reserved, beginning with token. If the request has asked, but it is missing, the store can't. */
+  block?: number;
 }
 
 /** A holder as the store shows it. */
@@ -47,9 +49,9 @@ export interface StoredHolder {
 export interface Requests {
   /**
    * A retry has the same id, and gets the same grant or place in the queue. late_ms is how long the earlier requests of a
-   * once job have waited for the store.
+   * once job have waited for the store. wantsBlock asks for the tokens that hand-overs need.
    */
-  acquire: ClaimFields & { id: string; wait_ms: number; late_ms?: number };
+  acquire: ClaimFields & { id: string; wait_ms: number; late_ms?: number; wantsBlock?: boolean };
   withdraw: ClaimFields & { id: string };
   renew: { handle: Handle; detach?: boolean };
   /** retry frees a once lock's period, so the job can run again. resumed means that another process acquired the lock. */

@@ -18,6 +18,13 @@ export const AT_ONCE_WITHOUT_SOCKETS = 256;
 
 const LONGEST_TIMER = 2 ** 31 - 1;
 
+/**
+ * A key has a queue for each kind of waiter, or the timed ones would time out behind the others. A hopeful waiter is timed,
+ * but first waits for a hand-over.
+ */
+const KINDS = ["untimed", "hopeful", "timed"] as const;
+type Kind = (typeof KINDS)[number];
+
 function fileLimit(): number {
   try {
     return Number(/^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1] ?? Infinity);
@@ -54,17 +61,25 @@ export class Queues {
    * Queues a waiter for a lock that allows `shares` holders. Exclusive waiters send their requests one at a time, and
    * shared waiters concurrently. Timed waiters also send concurrently, or each would join the store's queue too late.
    */
-  joinKey(key: string, shares: number, timed: boolean): Turn {
-    const name = `${timed} ${key}`; // Timed waiters have a separate queue, or they would time out behind the others.
+  joinKey(key: string, shares: number, kind: Kind): Turn {
+    const name = `${kind} ${key}`;
     let queue = this.#keys.get(name);
     if (!queue) {
-      const otherQueue = this.#keys.get(`${!timed} ${key}`);
-      queue = new Queue(this.atOnce, () => this.#keys.delete(name), otherQueue?.outage);
+      queue = new Queue(this.atOnce, () => this.#keys.delete(name), this.#outageOf(key, kind));
       this.#keys.set(name, queue);
     }
 
-    if (!timed) return queue.join(Math.max(Math.floor(this.atOnce / shares), 1));
+    if (kind !== "timed") return queue.join(Math.max(Math.floor(this.atOnce / shares), 1));
     return queue.join(1, false, (asking) => asking <= shares || this.#isFairShare(queue, asking));
+  }
+
+  /** Returns what the key's queues of the other kinds share. */
+  #outageOf(key: string, own: Kind): Outage | undefined {
+    for (const kind of KINDS) {
+      const queue = kind === own ? undefined : this.#keys.get(`${kind} ${key}`);
+      if (queue) return queue.outage;
+    }
+    return undefined;
   }
 
   /**
@@ -90,7 +105,7 @@ export class Queue {
   #admitted = 0;
   #answers = 0;
 
-  /** `outage` is what the waiters in a key's queue have seen of the store. Both queues of the key share it. */
+  /** `outage` is what the waiters in a key's queue have seen of the store. All queues of the key share it. */
   constructor(readonly capacity: number, private readonly onEmpty?: () => void, readonly outage = new Outage()) {}
 
   /** In a request queue: how many requests have got a response. */
@@ -104,6 +119,11 @@ export class Queue {
 
   get full(): boolean {
     return this.#used === this.capacity;
+  }
+
+  /** In a key's queue, which has no urgent turns: the next to come. */
+  get firstWaiting(): Turn | undefined {
+    return this.#waiting?.[1].first;
   }
 
   /** How many turns are admitted or waiting. */
@@ -155,6 +175,8 @@ export class Queue {
 /** A place in a queue. */
 export class Turn {
   came = false;
+  /** Who waits, if the turn ahead needs to know. */
+  caller?: object;
   #dequeue?: Remove;
   #left = false;
   #wake?: () => void;

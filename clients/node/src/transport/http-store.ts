@@ -6,6 +6,7 @@ import type { Queues } from "../store/turns.js";
 import type { Request, Transport } from "./transport.js";
 
 const SINGLE_USE = { "Pawl-Single-Use": "true" };
+const HAND_OVER = { "Pawl-Hand-Over": "true" }; // An older server ignores a header, but would refuse an unknown field.
 
 /** A store behind a pawl serve, shared or private. */
 export class HttpStore implements Store {
@@ -31,8 +32,8 @@ export class HttpStore implements Store {
     this.queues = transport.queues;
   }
 
-  acquire(request: Requests["acquire"], call: Call): Promise<Answers["acquire"]> {
-    return this.#send("acquire", request, call);
+  acquire({ wantsBlock, ...request }: Requests["acquire"], call: Call): Promise<Answers["acquire"]> {
+    return this.#send("acquire", request, call, wantsBlock ? HAND_OVER : SINGLE_USE);
   }
 
   withdraw(request: Requests["withdraw"], call: Call): Promise<object> {
