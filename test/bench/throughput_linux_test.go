@@ -130,38 +130,68 @@ func compareThroughput(t *testing.T, title string, rows []language, networks ...
 	}
 }
 
-// TestContention lets four processes with two callers each compete for one key, which each holds for 1 ms.
-// Its subtests are LANGUAGE. The peers retry at their default intervals, and redislock, which has none, after 5 ms.
+// A crowd is the processes that compete for a key, and the callers in each.
+type crowd struct{ processes, callers int }
+
+// TestContention lets callers compete for one key, which each holds for 1 ms. Its subtests are
+// LANGUAGE/PROCESSESxCALLERS/WAIT, such as ioredis/4x2/unlimited and threads/1x64/60s. Only pawl gets the
+// wait limit. The peers retry at their default intervals, and redislock, which has none, after 5 ms.
 func TestContention(t *testing.T) {
 	if *installed == "" {
 		t.Skip("make bench-throughput runs it")
 	}
-	const processes, length = 4, 3 * time.Second
 	table := newReport(t, "Contention on Redis").table("One key, with 1 ms of latency. Pairs are pawl / peer",
-		"client", "peer", "ratio (range)", "locks a second", "longest wait")
+		"client", "peer", "processes × callers", "wait limit", "ratio (range)", "locks a second", "longest wait")
 	for _, l := range languages {
-		t.Run(l.name, func(t *testing.T) {
-			redis := l.startRedis(t)
-			addr := delayed(t, redis.addrs())[0]
-			var groups [2][]*loadProcess
-			for i, library := range []string{l.pawl, l.peer} {
-				for range processes {
-					groups[i] = append(groups[i], startLoad(t, redis, l.command(t, library, addr, "2"), 1))
-				}
+		for _, c := range []crowd{{4, 2}, {2, 16}, {1, 64}, {8, 1}} {
+			for _, wait := range l.waitLimits() {
+				t.Run(fmt.Sprintf("%s/%dx%d/%s", l.name, c.processes, c.callers, wait), func(t *testing.T) {
+					row := []any{l.name, l.peer, fmt.Sprintf("%d × %d", c.processes, c.callers), wait}
+					table.row(append(row, l.contend(t, c, wait)...)...)
+				})
 			}
-			l.checkQuarantine(t, redis)
-			var rates, waits [2][]float64
-			var ratios []float64
-			for round := range 3 {
-				for i, group := range groups {
-					rate, wait := compete(group, length)
-					rates[i], waits[i] = append(rates[i], rate), append(waits[i], wait)
-				}
-				ratios = append(ratios, rates[0][round]/rates[1][round])
-			}
-			table.row(l.name, l.peer, spread(ratios), fmt.Sprintf("%.0f / %.0f", median(rates[0]), median(rates[1])),
-				fmt.Sprintf("%.0f ms / %.0f ms", median(waits[0]), median(waits[1])))
-		})
+		}
+	}
+}
+
+// waitLimits returns the limits with which l's callers can wait.
+func (l language) waitLimits() []string {
+	if strings.HasPrefix(l.name, "Go") {
+		return []string{"60s"} // as in lockAndRelease
+	}
+	return []string{"unlimited", "60s"}
+}
+
+// contend returns the cells of one row: the ratio, the rates and the longest waits.
+func (l language) contend(t *testing.T, c crowd, wait string) []any {
+	const length = 3 * time.Second
+	if wait != "unlimited" {
+		t.Setenv("WAIT_SECONDS", strings.TrimSuffix(wait, "s"))
+	}
+
+	redis := l.startRedis(t)
+	addr := delayed(t, redis.addrs())[0]
+	var groups [2][]*loadProcess
+	for i, library := range []string{l.pawl, l.peer} {
+		for range c.processes {
+			groups[i] = append(groups[i], startLoad(t, redis, l.command(t, library, addr, strconv.Itoa(c.callers)), 1))
+		}
+	}
+	l.checkQuarantine(t, redis)
+
+	var rates, waits [2][]float64
+	var ratios []float64
+	for round := range 3 {
+		for i, group := range groups {
+			rate, longest := compete(group, length)
+			rates[i], waits[i] = append(rates[i], rate), append(waits[i], longest)
+		}
+		ratios = append(ratios, rates[0][round]/rates[1][round])
+	}
+	return []any{
+		spread(ratios),
+		fmt.Sprintf("%.0f / %.0f", median(rates[0]), median(rates[1])),
+		fmt.Sprintf("%.0f ms / %.0f ms", median(waits[0]), median(waits[1])),
 	}
 }
 

@@ -1,6 +1,7 @@
 // A load process of make bench-throughput: throughput.mjs ioredis|url LIBRARY REDIS-URL CALLERS.
 // For each line of its input, it locks new keys for that many milliseconds, and prints the number of locks.
 // If the line also has a key, it holds that key for 1 ms each time, and prints the longest wait too.
+// WAIT_SECONDS is pawl's wait limit.
 import { performance } from "node:perf_hooks";
 import process from "node:process";
 import { createInterface } from "node:readline";
@@ -48,7 +49,8 @@ async function competeUntil(end, key) {
 
 async function openPawl(lock, options = {}) {
   const { Client } = await import("pawlock");
-  const client = new Client(mode === "url" ? url : new (await import("ioredis")).default(url), options);
+  const waitMs = Number(process.env.WAIT_SECONDS ?? Infinity) * 1000;
+  const client = new Client(mode === "url" ? url : new (await import("ioredis")).default(url), { waitMs, ...options });
   return (key) => lock(client, key);
 }
 

@@ -2,12 +2,14 @@
 
 For each line of its input, it locks new keys for that many milliseconds, and prints the number of locks.
 If the line also has a key, it holds that key for 1 ms each time, and prints the longest wait too.
+WAIT_SECONDS is pawl's wait limit.
 """
 
 import asyncio
 import functools
 import importlib
 import itertools
+import os
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -19,7 +21,8 @@ keys = itertools.count()
 def open_library():
     """Import only the library that is measured, because the other would add to the memory."""
     if library == "pawl":
-        return importlib.import_module("pawlock").Client(url).mutex
+        wait = float(os.environ.get("WAIT_SECONDS", "inf"))
+        return importlib.import_module("pawlock").Client(url, wait=wait).mutex
     redis = importlib.import_module("redis.asyncio" if mode == "asyncio" else "redis")
     return functools.partial(redis.Redis.from_url(url).lock, timeout=30)
 

@@ -36,6 +36,11 @@ module.exports = async function lockUnderFakeTimers(fake, advance) {
   await resumed.release();
   assert.equal(await waiter, "served");
 
+  // No caller of a hot key waits for a fake timer, whether the holds are short enough for hand-overs or not.
+  for (const waitMs of [Infinity, HOUR]) {
+    await Promise.all([0, 0, 0, 30, 0].map((holdMs) => lock.run(() => holdMs && realSleep(holdMs), { waitMs })));
+  }
+
   // Real time still ends a queued wait and a lease, while the fake clock stands still.
   const rival = await lock.acquire();
   const first = lock.acquire({ maxHoldMs: 200 });
