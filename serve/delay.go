@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -8,10 +9,11 @@ import (
 )
 
 // A pauseDelay is the time in which a pause has refused the attempts of one request. The caller can't see
-// that otherwise, and needs it for its metrics.
+// that otherwise, and needs it for its metrics and its wait limit.
 type pauseDelay struct {
-	began time.Time // the first refusal; zero if there was none
-	until time.Time // the pause is known to last until then
+	began  time.Time // the first refusal; zero if there was none
+	until  time.Time // the pause is known to last until then
+	reason driver.PauseReason
 }
 
 // note records the result of an attempt.
@@ -25,6 +27,7 @@ func (d *pauseDelay) note(err error) {
 		d.began = now
 	}
 	d.until = now.Add(pause.AtLeast)
+	d.reason = cmp.Or(pause.Reason, driver.PauseExplicit)
 }
 
 // A shownDelay is a pauseDelay in a response.
@@ -41,10 +44,10 @@ func (d *pauseDelay) addTo(a answer) answer {
 	shown := &shownDelay{time.Since(d.began).Milliseconds(), d.until.Sub(d.began).Milliseconds()}
 	switch body := a.body.(type) {
 	case acquired:
-		body.Pause = shown
+		body.Pause, body.PauseReason = shown, d.reason
 		a.body = body
 	case busy:
-		body.Pause = shown
+		body.Pause, body.PauseReason = shown, d.reason
 		a.body = body
 	case problem:
 		body.Pause = shown

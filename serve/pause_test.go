@@ -79,6 +79,9 @@ func TestAGrantTellsOfThePauseThatHasDelayedIt(t *testing.T) {
 		if pause, _ := got["pause"].(map[string]any); pause["began_ago_ms"] != 2250.0 || pause["lasts_ms"] != 2000.0 {
 			t.Errorf("got %v, want a pause that began 2250 ms ago, and refused for 2000 ms", got)
 		}
+		if got["pause_reason"] != "absent" {
+			t.Errorf("got %v, want the pause's reason", got)
+		}
 		if got := want(t, 200, h, "POST", "/v1/acquire", object{"key": "other"}); got["pause"] != nil {
 			t.Errorf("got %v after the pause, want no word of it", got)
 		}

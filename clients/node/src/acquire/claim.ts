@@ -165,7 +165,7 @@ export class Claim {
 
   /** Returns undefined if the claim must start over. It gives back a grant that the caller does not get. */
   async #outwaitRivals(withheld: WithheldGrant, signal: Cancellation): Promise<RenewedLease | undefined> {
-    const leftMs = Math.max(this.waiting.waitMs - this.#now(), 0);
+    const leftMs = Math.max(this.#attempts.endsAt - this.#now(), 0);
     let lease: RenewedLease | undefined;
     try {
       lease = await withheld.outwaitRivals(leftMs, signal);
@@ -204,7 +204,7 @@ export class Claim {
    */
   async #awaitTurn(turn: Turn, signal: Cancellation, limitMs = Infinity): Promise<boolean> {
     while (!turn.came) {
-      const left = Math.min(this.waiting.waitMs, limitMs) - this.#now();
+      const left = Math.min(this.#attempts.endsAt, limitMs) - this.#now();
       if (left <= 0) break;
       await turn.wait(left, signal);
     }
@@ -250,6 +250,7 @@ export class Claim {
     if (error instanceof LockHeldError) { // The store has responded, so any outage is over.
       outage.end();
       this.#warning = undefined;
+      this.#attempts.giveBack(this.session.server.contact.pausedMs(this.#now()));
     }
 
     const now = this.#now();

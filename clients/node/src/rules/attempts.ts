@@ -65,6 +65,7 @@ export const IMMEDIATELY: Retry = { backoffMs: 0, limitMs: 0, isOutage: false };
  */
 export class Attempts {
   readonly #limits: Limits;
+  #endsAt: number;
   #beganAt = 0;
   #lastWaitMs = 0;
   #firstSentAt: number | undefined;
@@ -77,6 +78,12 @@ export class Attempts {
 
   constructor(limits: Limits) {
     this.#limits = limits;
+    this.#endsAt = limits.waitMs;
+  }
+
+  /** When the wait for the lock is over. */
+  get endsAt(): number {
+    return this.#endsAt;
   }
 
   /** When the last attempt began. */
@@ -93,6 +100,11 @@ export class Attempts {
     return this.#firstSentAt !== undefined;
   }
 
+  /** Records how much of the wait a short pause has taken in all. A try stays a try. */
+  giveBack(pausedMs: number): void {
+    if (this.#limits.waitMs > 0) this.#endsAt = Math.max(this.#endsAt, this.#limits.waitMs + pausedMs);
+  }
+
   beginning(now: number): void {
     this.#beganAt = now;
   }
@@ -105,7 +117,7 @@ export class Attempts {
    */
   mayWait(reached: boolean): number {
     if (this.#limits.private && !reached) return 0;
-    return Math.max(this.#limits.waitMs - this.#beganAt, 0);
+    return Math.max(this.#endsAt - this.#beganAt, 0);
   }
 
   /** Returns for how long a once job has waited for the store, if its next request must say so. */
@@ -150,7 +162,7 @@ export class Attempts {
 
   #afterRejection(hasHolder: boolean): Retry | undefined {
     // A rejected request that could wait leaves the claim in the store's queue. Only a try removes it.
-    if (this.#beganAt >= this.#limits.waitMs) return undefined;
+    if (this.#beganAt >= this.#endsAt) return undefined;
 
     this.#hadHolder ||= hasHolder;
     this.#ownFailures = 0;

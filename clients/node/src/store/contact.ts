@@ -1,8 +1,12 @@
+import { LastPause } from "../rules/last-pause.js";
+import { now } from "../runtime/timers.js";
+
 /** What one client has learnt from its requests, and how the store reports to that client. */
 export class Contact {
   #reached = false;
   #hasWarned = false;
   #hasBlocks = true;
+  readonly #lastPause = new LastPause();
 
   /** renewNow renews the client's leases on the given keys ahead of time, because the store may have lost them. */
   constructor(readonly renewNow?: (keys: Set<string>) => void, readonly watch?: StoreWatch) {}
@@ -30,6 +34,21 @@ export class Contact {
   /** Ends this client's hand-overs for good, so that no caller waits for one in vain. */
   forgoBlocks(): void {
     this.#hasBlocks = false;
+  }
+
+  /** Records a pause that has delayed an acquire. An old server tells no reason. */
+  notePause(pause: PauseSeen, reason: string | undefined): void {
+    this.watch?.paused(pause);
+    if (reason === undefined || reason === "explicit") return;
+
+    const began = now() - pause.beganAgoMs;
+    this.#lastPause.note(began, began + pause.lastsMs);
+  }
+
+  /** Returns how much of the last elapsedMs a short pause has taken, which does not count against a wait limit. */
+  pausedMs(elapsedMs: number): number {
+    const time = now();
+    return this.#lastPause.owed(time - elapsedMs, time);
   }
 
   /** Emits the warning, unless another waiter has warned of the same outage. */

@@ -1,5 +1,5 @@
 import { PawlError } from "../errors.js";
-import type { StoreWatch } from "../store/contact.js";
+import type { Contact } from "../store/contact.js";
 import { decode, type Responses, STORE_STATUSES, TLS_FAILURE, unavailable } from "../store/protocol.js";
 import type { Answers, Call, Requests, Store, Traits } from "../store/store.js";
 import type { Queues } from "../store/turns.js";
@@ -84,14 +84,17 @@ export class HttpStore implements Store {
 
     if (STORE_STATUSES.includes(status)) contact.noteServed();
     else if (!this.private || text.includes('"starting":true')) contact.noteReached();
-    if (contact.watch && op === "acquire") notePause(contact.watch, text);
+    if (op === "acquire") notePause(contact, text);
     return decode(op, what, status, text, this.private) as Responses[Op];
   }
 }
 
-/** Tells watch of the pause that has delayed an acquire, if its response names one. */
-function notePause(watch: StoreWatch, response: string): void {
+/** Tells contact of the pause that has delayed an acquire, if its response names one. */
+function notePause(contact: Contact, response: string): void {
   const [, ago, lasts] = /"pause":\{"began_ago_ms":(\d+),"lasts_ms":(\d+)\}/.exec(response) ?? [];
+  if (ago === undefined) return;
+
   const [, left = 0] = /"paused_ms":(\d+)/.exec(response) ?? [];
-  if (ago !== undefined) watch.paused({ beganAgoMs: Number(ago), lastsMs: Number(lasts), leftMs: Number(left) });
+  const [, reason] = /"pause_reason":"(\w+)"/.exec(response) ?? [];
+  contact.notePause({ beganAgoMs: Number(ago), lastsMs: Number(lasts), leftMs: Number(left) }, reason);
 }

@@ -85,6 +85,7 @@ class Claim:
     ) -> None:
         session = spec.session
         self._shortcut = session.shortcut(spec.key, wait)
+        self._began = began
         self._whole_wait = wait
         self.wait = self._shortcut.wait if self._shortcut else wait
         self.abort = abort
@@ -296,6 +297,8 @@ class Claim:
             self._warning = None  # The store has responded, so any outage is over.
             if self._shortcut and self._shortcut.unless():
                 self._attempts.prolong(self._whole_wait)
+            if self.wait:
+                self._attempts.prolong(self.wait + server.last_pause.owed(self._began, clock.now()))
 
         retry = self._attempts.after(_response_of(error), clock.now(), server.reached, server.failing_since)
         return SEND if retry is IMMEDIATELY else Setback(error, retry)

@@ -80,7 +80,9 @@ class Order:
         return nesting.refusing_to_wait(self.spec.key, self._enclosing) if self._enclosing else _NOT_NESTED
 
     def _left(self) -> float:
-        return max(self._began + self._wait - clock.now(), 0)
+        now = clock.now()
+        paused = self.spec.session.server.last_pause.owed(self._began, now) if self._wait else 0
+        return max(self._began + self._wait + paused - now, 0)
 
 
 def _check_nesting(spec: Spec, blocking: bool) -> Holder | None:

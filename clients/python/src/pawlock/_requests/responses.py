@@ -2,7 +2,7 @@
 
 import json
 import math
-from typing import Any
+from typing import Any, NamedTuple
 
 from .._errors import (
     NOT_DONE,
@@ -137,3 +137,22 @@ def _once_hint(answer: dict[str, Any]) -> str:
         case {"holders": [{"kind": "once"}, *_]}:
             return ". The job has already started, and may still be running"
     return ""
+
+
+class Delay(NamedTuple):
+    """The time in which a pause of Redis has refused a request, in seconds."""
+
+    began_ago: float
+    lasts: float
+
+
+def default_pause(text: bytes) -> Delay | None:
+    """Return the pause that has delayed an acquire, unless the application has asked for it."""
+    if b'"pause_reason":' not in text:
+        return None
+    match json.loads(text):
+        case {"pause_reason": "explicit"}:
+            return None
+        case {"pause": {"began_ago_ms": int(ago), "lasts_ms": int(lasts)}}:
+            return Delay(ago / 1000, lasts / 1000)
+    return None

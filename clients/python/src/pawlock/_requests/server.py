@@ -15,13 +15,14 @@ from urllib.parse import quote
 from .._errors import STOPPING, PawlError, UnavailableError, code_of, nothing_done
 from .._observe.store_watch import StoreWatch
 from .._rules.attempts import RETRY_FOR
+from .._rules.last_pause import LastPause
 from .._runtime import clock, signals
 from .._transport.connection import Connection
 from .._transport.link import Exchange, Link, Response
 from .._transport.pool import Pool, pool_of
 from .._transport.private import PrivateServer
 from .._transport.shared import SharedServer
-from .responses import FROM_THE_STORE, decode
+from .responses import FROM_THE_STORE, decode, default_pause
 from .turns import Abort, Turn, at_once
 
 # Request headers. Each is sent with the value "true".
@@ -55,6 +56,7 @@ class Server:
 
         # True once a shared server accepts a connection, or a private server's store responds.
         self.reached = False
+        self.last_pause = LastPause()
         self.has_blocks = True  # False once a grant has lacked the tokens that hand-overs need.
 
         # The current outage. A response from the store resets these.
@@ -243,6 +245,10 @@ class Server:
     ) -> dict[str, Any]:
         if self.watch:
             self.watch.responded(op, sent, status, text, native)
+
+        if pause := default_pause(text):
+            began = clock.now() - pause.began_ago
+            self.last_pause.note(began, began + pause.lasts)
 
         answered = status in FROM_THE_STORE
         if answered:

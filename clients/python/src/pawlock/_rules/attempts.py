@@ -112,8 +112,8 @@ class Attempts:
         self.last_wait = self._earlier_wait
 
     def prolong(self, wait: float) -> None:
-        """Replace the wait for the lock with a longer one."""
-        self.ends_at = self._limits.began + wait
+        """Replace the wait for the lock, if this one is longer."""
+        self.ends_at = max(self.ends_at, self._limits.began + wait)
 
     def after(self, response: Response, now: float, reached: bool, down_since: float) -> Retry | None:
         """Return None if response is final. down_since is when the client's first failed request was sent."""
