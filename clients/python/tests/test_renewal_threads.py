@@ -103,15 +103,23 @@ class PrivateServer(Renewals):
         self.patch("pawlock._runtime.timers.Timers.has_due", lambda _: True)
         self.await_renewal(self.hold()[1])
 
-    def test_after_a_failure_the_retry_takes_a_thread(self):
+    def fail_once(self, response):
+        """Fail one renewal on the link, and wait until its retry has succeeded."""
         _, lease = self.hold()
         failed = self.spy(Lease, "_report_renewal")
-        with mock.patch.object(Link, "send", lambda _, exchange, on_response, more_follow: on_response(None)):
+        with mock.patch.object(Link, "send", lambda _, __, on_response, ___: on_response(response)):
             self.now = 1000
             eventually(lambda: failed.called)
-            self.now = 1005
-            eventually(lambda: self.in_thread.called)
+        self.now = 1005
         eventually(lambda: lease._term.expires_at > 3500)
+
+    def test_after_a_failure_of_the_link_the_retry_takes_a_thread(self):
+        self.fail_once(None)
+        self.in_thread.assert_called_once()
+
+    def test_after_a_failure_of_the_store_the_retry_takes_none(self):
+        self.fail_once((503, b"{}"))
+        self.in_thread.assert_not_called()
 
     def test_an_observer_that_may_block_keeps_its_renewals_off_the_link(self):
         on_link = self.spy(Server, "renew_on_link")

@@ -69,6 +69,7 @@ class Lease(Held):
         "_exit_watches",
         "_is_heir",
         "_job",
+        "_link_has_failed",
         "_mutex",
         "_on_end",
         "_pace",
@@ -146,6 +147,7 @@ class Lease(Held):
         self._release_is_owed = False  # The lease is stopped, but release must still send its request.
         self._client_closed = False  # If it is set, Client.close may have sent its own release request.
         self._warned_of_failed_release = False
+        self._link_has_failed = False  # whether the last renewal on the link has got no response
         self._forget_block: Callable[[], None] | None = None
         self._exit_watches: tuple[exits.Watch, ...] = ()
         self._on_end: Callable[[], None] | None = None
@@ -295,7 +297,8 @@ class Lease(Held):
 
     def _renew_on_link(self) -> bool:
         """Send a renewal that needs no thread, or return False."""
-        if self._pace.error:  # The link may be the cause, and only a thread can restart the server.
+        if self._link_has_failed:  # Only a thread can restart the server.
+            self._link_has_failed = False
             return False
         if self._resume_lock:  # It needs two requests.
             return False
@@ -304,6 +307,7 @@ class Lease(Held):
 
         def note(outcome: dict[str, Any] | PawlError) -> None:
             if isinstance(outcome, PawlError):
+                self._link_has_failed = isinstance(outcome.__cause__, OSError)
                 self._note_failed_renewal(outcome, native=True)
             else:
                 self._note_renewal(outcome, sent, native=True)
