@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/redis/rueidis
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270109104036-00d4f95587c9
+	github.com/pawlock/pawl v0.0.0-20270109173826-b4afb6824516
 	github.com/redis/rueidis v1.0.80
 )
 
