@@ -107,15 +107,16 @@ func (s service) increment(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// writeReports runs in every process. With half of its short interval, even a start that is seconds late blocks no run.
+// writeReports runs in every process. Each run names its tick, so one that starts late does not block the next.
 func (s service) writeReports(stopping context.Context) {
 	for {
+		tick := time.Now().Truncate(reportInterval).Add(reportInterval)
 		select {
 		case <-stopping.Done():
 			return
-		case <-time.After(time.Until(time.Now().Truncate(reportInterval).Add(reportInterval))):
+		case <-time.After(time.Until(tick)):
 		}
-		once := s.locks.With(pawl.Options{MaxHold: time.Minute}).Once("report", reportInterval/2)
+		once := s.locks.With(pawl.Options{MaxHold: time.Minute}).Once("report", reportInterval).Due(tick)
 		if _, err := s.guard.TransactOnce(context.Background(), once, func(ctx context.Context, tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, "INSERT INTO report (counters) SELECT count(*) FROM counter")
 			return err

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -142,4 +144,73 @@ func TestALateRunLosesItsLeaseBeforeItsShortenedPeriodEnds(t *testing.T) {
 			t.Errorf("got %v, want a lost lease", err)
 		}
 	})
+}
+
+func TestThePeriodCountsFromTheTickThatARunNames(t *testing.T) {
+	const s = time.Second
+	for _, test := range []struct {
+		name                     string
+		every, late, pause, want time.Duration // want is from the call to the end of the period
+	}{
+		{"punctual", 60 * s, 0, 0, 55 * s},
+		{"late", 60 * s, 28 * s, 0, 27 * s},
+		{"late, and then the store pauses", 60 * s, 10 * s, 20 * s, 45 * s},
+		{"a short interval", 3 * s, s, 0, 1750 * time.Millisecond},
+		{"a tick in the future", 60 * s, -20 * s, 0, 55 * s},
+		{"a tick in the future, and a pause", 60 * s, -20 * s, 10 * s, 55 * s},
+		{"a tick of yesterday", 72 * s, 24 * time.Hour, 0, 11 * s},
+	} {
+		for name, run := range map[string]func(context.Context, *pawl.Client, *pawl.Once) error{
+			"Do": func(ctx context.Context, _ *pawl.Client, once *pawl.Once) error {
+				_, err := once.Do(ctx, func(context.Context, *pawl.Lease) error { return nil })
+				return err
+			},
+			"Multi": func(ctx context.Context, c *pawl.Client, once *pawl.Once) error {
+				return c.Multi(c.Mutex("a"), once.Lock()).Do(ctx, func(context.Context, pawl.MultiLease) error { return nil })
+			},
+		} {
+			t.Run(test.name+"/"+name, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					store, began := new(memory.Store), time.Now()
+					c := newClient(t, pausedFor(store, test.pause), nil)
+					defer c.Close()
+					if err := run(t.Context(), c, c.Once("k", test.every).Due(began.Add(-test.late))); err != nil {
+						t.Fatal(err)
+					}
+					if got := (time.Since(began) + timeUntilFree(t, store)).Round(10 * time.Millisecond); got != test.want {
+						t.Errorf("the key is free %v after the call, want %v", got, test.want)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestEachTickRunsOnceHoweverLateTheMachinesAre(t *testing.T) {
+	for _, test := range []struct{ every, latest time.Duration }{
+		{2 * time.Second, 900 * time.Millisecond},
+		{10 * time.Second, 4 * time.Second},
+		{time.Minute, 45 * time.Second},
+		{5 * time.Minute, 3 * time.Minute},
+	} {
+		t.Run(test.every.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newClient(t, memory.New(nil), nil)
+				defer c.Close()
+				job, dice, first := c.Once("k", test.every), rand.New(rand.NewPCG(1, 2)), time.Now()
+				for i := range 100 {
+					tick := first.Add(time.Duration(i) * test.every)
+					delays := []int64{dice.Int64N(int64(test.latest)), dice.Int64N(int64(test.latest))}
+					slices.Sort(delays)
+					for machine, delay := range delays {
+						time.Sleep(time.Until(tick.Add(time.Duration(delay))))
+						ran, err := job.Due(tick).Do(t.Context(), func(context.Context, *pawl.Lease) error { return nil })
+						if want := machine == 0; ran != want || err != nil {
+							t.Fatalf("tick %d, machine %d: got %t and %v, want %t", i, machine, ran, err, want)
+						}
+					}
+				}
+			})
+		})
+	}
 }

@@ -73,7 +73,9 @@ func TestAWaitForTheStoreLeavesPartOfThePeriod(t *testing.T) {
 		{"late", 60 * s, 20 * s, 40 * s},
 		{"a sixth remains", 60 * s, 90 * s, 10 * s},
 		{"six seconds remain", 12 * s, 11 * s, 6 * s},
-		{"a short period stays whole", 4 * s, 3 * s, 4 * s},
+		{"a short period ends on time", 4 * s, s, 3 * s},
+		{"as much remains as the call was late", 4 * s, 3 * s, 3 * s},
+		{"no more remains than the period", 4 * s, 5 * s, 4 * s},
 		{"a negative wait extends nothing", 60 * s, -s, 60 * s},
 		{"no period", 0, s, 0},
 	} {

@@ -137,11 +137,7 @@ func testExample(t *testing.T, e example) {
 	if response := <-a.increment(1 << 31); !strings.HasPrefix(response, "4") {
 		t.Errorf("got the response %q for an ID that the column can't store, want 4xx", response)
 	}
-	for _, runs := range countScheduledRuns(d, a, b) {
-		if runs != 1 {
-			t.Errorf("got %d runs for one scheduled time, want 1", runs)
-		}
-	}
+	wantScheduledRuns(d, []int{1, 1}, a, b)
 
 	// A forced release frees the key before the holder's clock does, so only the fence can reject the write.
 	if response, value := late.write("increment", 2, b, d.forceRelease); response != e.stale || value != 2 {
@@ -170,7 +166,7 @@ func testExample(t *testing.T, e example) {
 	testShutdownDuringTheJob(d, b)
 }
 
-// testMistakes shows that the checks of testExample can fail. e gives once its whole short interval,
+// testMistakes shows that the checks of testExample can fail. e does not name the tick of its job,
 // and has the routes "unlocked" and "unfenced", and one for the guide's advice and for each of its traps.
 func testMistakes(t *testing.T, e example, advice string, traps ...string) {
 	d := e.deploy(t)
@@ -185,9 +181,7 @@ func testMistakes(t *testing.T, e example, advice string, traps ...string) {
 			t.Errorf("%s: got %d of %d updates, want fewer", route, got, requests)
 		}
 	}
-	if runs := countScheduledRuns(d, a, b); !slices.Contains(runs, 0) {
-		t.Errorf("with the whole interval and a late start: got the runs %v, want a skipped one", runs)
-	}
+	wantScheduledRuns(d, []int{1, 0}, a, b)
 	if _, value := late.write("unfenced", 4, b, d.forceRelease); value != 3 {
 		t.Errorf("without a fence: got the value %d, want 3, which includes the late write", value)
 	}
@@ -221,53 +215,63 @@ func incrementConcurrently(d *deployment, route string, id int, a, b *service) i
 	return d.counter(id)
 }
 
-// countScheduledRuns returns how often the job ran at each of four scheduled times. It delays the
-// grant at every other time, because the run after a late grant is the one that can be skipped.
-// It repeats a pair of times if a worker was measurably slow, as in a freeze.
-func countScheduledRuns(d *deployment, workers ...*service) (runs []int) {
+// wantScheduledRuns checks how often the job runs at a tick at which the workers start late, and at the
+// next one, which a late run can block. It repeats a wrong result if a worker was measurably slow, as in a freeze.
+func wantScheduledRuns(d *deployment, want []int, workers ...*service) {
 	d.t.Helper()
-	polltest.Until(d.t, "two pairs of punctual attempts", func() bool {
-		// The first time only shows that no earlier, slow attempt affects the pair.
+	var runs []int
+	polltest.Until(d.t, "the right runs, or punctual attempts", func() bool {
+		// The first tick only shows that no earlier, slow attempt affects the others.
 		first := time.Now().Add(500 * time.Millisecond).Truncate(reportInterval).Add(reportInterval)
-		var counts []int
-		for i, delay := range []time.Duration{0, 300 * time.Millisecond, 0} {
+		runs = nil
+		allPunctual := true
+		for i, delay := range []time.Duration{0, 500 * time.Millisecond, 0} {
 			count, punctual := countRuns(d, workers, first.Add(time.Duration(i)*reportInterval), delay)
-			if !punctual {
-				return false
-			}
-			counts = append(counts, count)
+			runs = append(runs, count)
+			allPunctual = allPunctual && punctual
 		}
-		runs = append(runs, counts[1:]...)
-		return len(runs) == 4
+		runs = runs[1:]
+		return allPunctual || slices.Equal(runs, want)
 	})
-	return runs
+	if !slices.Equal(runs, want) {
+		d.t.Errorf("got the runs %v for a late start and the next tick, want %v", runs, want)
+	}
 }
 
-// countRuns returns how often the job ran at the scheduled time, with Redis paused for delay.
-// punctual means that all workers had finished within the service's period.
-func countRuns(d *deployment, workers []*service, at time.Time, delay time.Duration) (runs int, punctual bool) {
+// countRuns returns how often the job ran at a tick, at which the workers were frozen for delay.
+// punctual means that they had then finished within the twelfth of the interval that a period leaves free.
+func countRuns(d *deployment, workers []*service, tick time.Time, delay time.Duration) (runs int, punctual bool) {
 	d.t.Helper()
 	const attempts, reports = `pawl_acquire_total{class="report"`, "SELECT count(*) FROM report"
-	time.Sleep(time.Until(at.Add(-500 * time.Millisecond)))
+	time.Sleep(time.Until(tick.Add(-500 * time.Millisecond)))
 	before := make(map[*service]int)
 	for _, s := range workers {
 		before[s] = s.metric(attempts)
 	}
 	runs = -d.number(reports)
+
+	var thaws []func()
 	if delay > 0 {
-		d.redis.Do("CLIENT", "PAUSE", max(0, time.Until(at.Add(delay)).Milliseconds()))
+		for _, s := range workers {
+			thaws = append(thaws, s.freeze())
+		}
 	}
-	if time.Now().After(at) {
-		return 0, false
+	wasReady := time.Now().Before(tick)
+	time.Sleep(time.Until(tick.Add(delay)))
+	for _, thaw := range thaws {
+		thaw()
 	}
-	time.Sleep(time.Until(at.Add(delay)))
+	if !wasReady {
+		return -1, false
+	}
+
 	for _, s := range workers {
 		polltest.Until(d.t, "the worker has finished its attempt", func() bool {
 			return s.metric(attempts) > before[s] && s.metric(`pawl_held{class="report"}`) == 0
 		})
 	}
 	runs += d.number(reports)
-	return runs, time.Since(at) < reportInterval*45/100
+	return runs, time.Since(tick) < delay+reportInterval/12
 }
 
 // testShutdownDuringARequest checks that the request succeeds, and releases its lock.

@@ -43,7 +43,7 @@ for (const [name, kind, answers, want] of [
 
 test("the memory store counts a wait for the store towards the period, and leaves a part of it", async () => {
   const hour = 3_600_000;
-  for (const [every_ms, late_ms, want] of [[12 * hour, hour, 10 * hour], [12 * hour, 99 * hour, 11 * hour / 6], [12_000, 10_000, 6000], [3000, 2000, 2750]]) {
+  for (const [every_ms, late_ms, want] of [[12 * hour, hour, 10 * hour], [12 * hour, 99 * hour, 11 * hour / 6], [12_000, 10_000, 6000], [3000, 1000, 1750], [3000, 2000, 2000], [3000, 5000, 2750]]) {
     const fields = { id: "0".repeat(32), key: "k", label: "", ttl_ms: hour, wait_ms: 0, every_ms, late_ms };
     const { handle } = await new MemoryStore().acquire(fields, { key: "k", contact: new Contact() });
     assert.equal(JSON.parse(Buffer.from(handle.split(".")[1], "base64url")).e, want * 1e6);

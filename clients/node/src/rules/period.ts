@@ -14,7 +14,7 @@ export function periodOf(intervalMs: number): number {
 export function periodAfterGrant(periodMs: number, lateMs: number): number {
   if (lateMs < periodMs / 100) return periodMs; // The next tick has room for that.
 
-  const least = Math.max(periodMs / 6, LEAST_AFTER_GRANT);
+  const least = Math.max(periodMs / 6, Math.min(lateMs, LEAST_AFTER_GRANT));
   return Math.ceil(Math.min(periodMs, Math.max(periodMs - lateMs, least)));
 }
 

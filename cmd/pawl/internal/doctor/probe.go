@@ -9,6 +9,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/plain"
+	"github.com/pawlock/pawl/cmd/pawl/internal/quiet"
 	"github.com/pawlock/pawl/storeurl"
 )
 
@@ -100,7 +101,7 @@ func (e *Exam) newClient(ctx context.Context, u *storeurl.URL) (client *pawl.Cli
 	case <-ConnectAhead(b):
 	case <-ctx.Done():
 	}
-	client, err = pawl.New(b, &pawl.Options{TTL: e.TTL, Label: "pawl doctor"})
+	client, err = quiet.Client(b, &pawl.Options{TTL: e.TTL, Label: "pawl doctor"})
 	if err != nil {
 		b.Close()
 		return nil, nil, err

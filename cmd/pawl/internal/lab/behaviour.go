@@ -17,6 +17,7 @@ import (
 
 	"github.com/pawlock/pawl"
 	"github.com/pawlock/pawl/cmd/pawl/internal/open"
+	"github.com/pawlock/pawl/cmd/pawl/internal/quiet"
 )
 
 // RunClient runs a scenario's client in a child process. [Play] supplies args: the name of a behaviour,
@@ -82,7 +83,7 @@ func worksWithPawl(p *puppet) error {
 	if err != nil {
 		return err
 	}
-	client, err := pawl.New(backend, &pawl.Options{TTL: p.ttl(), Label: p.name})
+	client, err := quiet.Client(backend, &pawl.Options{TTL: p.ttl(), Label: p.name})
 	if err != nil {
 		return err
 	}
