@@ -23,8 +23,8 @@ class Player {
   }
 
   add(name, step) {
-    const { key, claim = name, capacity, waitMs, storeWaitMs = 0, patienceMs, resumes } = { ...usualAdd, ...step };
-    const entry = new Entry(name, { key, claim, shares: capacity ?? Infinity });
+    const { key, claim = name, weight, capacity, waitMs, storeWaitMs = 0, patienceMs, resumes } = { ...usualAdd, ...step };
+    const entry = new Entry(name, { key, claim, size: { weight, capacity: capacity ?? Infinity } });
     const rivals = this.holdings.add(entry);
     assert.deepEqual(rivals.map((rival) => rival.entry.lease), step.rivals);
 

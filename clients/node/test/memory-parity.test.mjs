@@ -166,7 +166,8 @@ class Player {
     const { client } = this;
     this.#step = step;
     const lock = [client.mutex(key, LONG), client.readLock(key, LONG), client.readLock(key, LONG),
-      client.semaphore(key, 2, LONG), client.semaphore(key, 3, LONG), client.once(key, 2 * HOUR, LONG)][kind];
+      client.semaphore(key, 2, LONG), client.semaphore(key, 3, LONG),
+      client.semaphore(key, 3, { ...LONG, weight: 2 }), client.semaphore(key, 3, { ...LONG, weight: 3 }), client.once(key, 2 * HOUR, LONG)][kind];
     const choose = (values) => values[pick % values.length];
     const lease = choose([...this.leases.values()].sort((a, b) => b.step - a.step).slice(0, 4))?.lease;
     const keep = (granted) => {
@@ -176,7 +177,7 @@ class Player {
     const calls = {
       try: () => lock.acquire(TRY).then(keep),
       timeOut: () => lock.acquire({ waitMs: 5 }).then(keep),
-      wait: () => kind < 5 && this.waiters.size < MOST_WAITERS && this.#wait(step, lock, keep), // Waiting onces race.
+      wait: () => kind < 7 && this.waiters.size < MOST_WAITERS && this.#wait(step, lock, keep), // Waiting onces race.
       abort: () => choose([...this.waiters.values()])?.(),
       occupy: () => client.occupy(key).then(keep),
       release: () => choose([...this.leases.values()].sort((a, b) => a.step - b.step).filter((one) => isValid(one.lease)))?.lease.release(),
@@ -246,7 +247,7 @@ test("random calls have the same results", { timeout: 600_000 }, async (t) => {
   for (let seed = 1; seed <= 25; seed++) {
     let state = seed * 7919;
     const random = (n) => (state = (state * 48_271) % 2_147_483_647) % n;
-    const kinds = [random(6), random(6), random(6)]; // With few kinds, rare sequences of one kind come up.
+    const kinds = [random(8), random(8), random(8)]; // With few kinds, rare sequences of one kind come up.
     const [ours, binary] = (await openBoth(t)).map((client) => new Player(client));
     for (let step = 0; step < 60; step++) {
       const move = { call: CALLS[random(CALLS.length)], key: KEYS[random(KEYS.length)], kind: kinds[random(3)], pick: random(840) };

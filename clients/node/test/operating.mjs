@@ -20,7 +20,7 @@ for (const lease of leases) {
   assert.deepEqual([lease.notice.by, lease.notice.why, lease.noticeSignal.aborted], ["ann", "a rebuild", true]);
   await lease.release();
 }
-await assert.rejects(client.askRelease("slots", "x".repeat(513)), /why/);
+await client.askRelease("slots", "ü".repeat(256));
 
 // A forced release hits only the named holder.
 const lock = client.mutex("seat/2", { waitMs: 0 });
@@ -32,6 +32,15 @@ assert.equal(await client.forceRelease("seat/2", holder), false);
 await successor.renew();
 await assert.rejects(first.renew(), { name: "LockLostError", key: "seat/2", message: /forced by ann \(it hangs\)/ });
 await assert.rejects(client.forceRelease("seat/2", "ann"), { name: "TypeError", message: /lock\.holders/ });
+
+// A mistake in the arguments is not taken for an outage.
+for (const call of [(key, why) => client.askRelease(key, why), (key, why) => client.forceRelease(key, holder, why)]) {
+  for (const why of ["ü".repeat(257), "x".repeat(5_000_000)]) {
+    await assert.rejects(call("seat/2", why), { name: "RangeError", message: /^why of 'seat\/2' has \d+ bytes: pass at most 512$/ });
+  }
+  await assert.rejects(call("seat/2", null), { name: "TypeError", message: /^why of/ });
+  for (const key of [undefined, "", 7]) await assert.rejects(call(key, "why"), { name: "TypeError", message: /^key of .*pass the name of a lock$/ });
+}
 
 // The errors of a multi name their key, and the holder of an error can be forced.
 const both = client.multi([client.mutex("seat/1"), lock], { waitMs: 0 });

@@ -41,6 +41,21 @@ for (const [name, kind, answers, want] of [
   });
 }
 
+for (const [name, dueAt, answers, want] of [
+  ["a once reports the time since its tick, if that is longer than its wait", -3000, [503, 503], [3000, 3000, 4000]],
+  ["a once reports no time before its tick", 3000, [503], [undefined, 2000]],
+  ["a once reports no tick after a wait for a holder", -3000, [423], [3000, undefined]],
+]) {
+  test(name, async (t) => {
+    const s = stage(t); // Its date stays at 0.
+    s.client.once("k", 3_600_000, { due: new Date(dueAt) }).acquire({ waitMs: 600_000 });
+    for (const status of answers) await s.pass(2000).then(() => s.open[0].answer(status));
+    await s.pass(2000);
+
+    assert.deepEqual(s.sent.map(({ late_ms }) => late_ms && Math.floor(late_ms / 1000) * 1000), want);
+  });
+}
+
 test("the memory store counts a wait for the store towards the period, and leaves a part of it", async () => {
   const hour = 3_600_000;
   for (const [every_ms, late_ms, want] of [[12 * hour, hour, 10 * hour], [12 * hour, 99 * hour, 11 * hour / 6], [12_000, 10_000, 6000], [3000, 1000, 1750], [3000, 2000, 2000], [3000, 5000, 2750]]) {

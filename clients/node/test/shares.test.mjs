@@ -12,11 +12,11 @@ test("a share passes only waiters that it does not delay", () => {
     [[3], [3], 3, true], [[3], [3, 3], 3, false], [[], [9, 1], 9, false], [[], [9], 1, false],
     [[9], [2], 9, false], [[9], [9], 2, false], [[1], [9], 9, false], [[2, 2], [], 9, true],
   ]) {
-    const [line, own] = [new Line(), { id: "own", capacity, token: 0 }];
-    [...holders, ...ahead].forEach((capacity, id) => line.add({ id, capacity, token: Number(id < holders.length) }));
+    const [line, own] = [new Line(), { id: "own", weight: 1, capacity, token: 0 }];
+    [...holders, ...ahead].forEach((capacity, id) => line.add({ id, weight: 1, capacity, token: Number(id < holders.length) }));
     const asNewcomer = line.hasRoom(own);
     line.add(own);
-    line.add({ id: "a later writer", capacity: 1, token: 0 });
+    line.add({ id: "a later writer", weight: 1, capacity: 1, token: 0 });
     assert.deepEqual([asNewcomer, line.hasRoom(own)], [want, want], JSON.stringify({ holders, ahead, capacity }));
   }
 });

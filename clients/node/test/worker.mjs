@@ -18,12 +18,12 @@ function tell(name, event, text = "") {
   writeSync(1, JSON.stringify({ name, event, text: String(text) }) + "\n");
 }
 
-function lock({ key, kind, slots, every, ttl, wait, max_hold, handle, also, elect }, signal) {
+function lock({ key, kind, slots, weight, every, ttl, wait, max_hold, handle, also, elect }, signal) {
   const options = { ttlMs: ttl, waitMs: wait, maxHoldMs: max_hold, signal };
   if (handle) return { run: (work) => client.resume(handle).then((lease) => work(lease).finally(lease.release)) };
   if (also) return client.multi([key, ...also].map((one) => client.mutex(one, options)));
   if (elect) return client.election(key, { ttlMs: ttl });
-  if (slots) return client.semaphore(key, slots, options);
+  if (slots) return client.semaphore(key, slots, { ...options, weight });
   if (every) return client.once(key, every, options);
   return client[kind ? `${kind}Lock` : "mutex"](key, options);
 }

@@ -45,6 +45,8 @@ export interface Waiting {
   readonly handover?: boolean;
   /** Called when a grant is withheld. */
   readonly onRivals?: () => void;
+  /** The tick of a once job, in Unix milliseconds. */
+  readonly dueAt?: number;
 }
 
 /**
@@ -304,7 +306,7 @@ export class Claim {
     const { key } = this.fields;
     const sinceSent = stopwatch(); // Started only now, so that time in a local queue does not shorten the lease.
     const now = this.#now();
-    const late_ms = this.#attempts.lateness(now);
+    const late_ms = this.#attempts.lateness(now, this.#sinceDue());
     const wantsBlock = this.#place?.wantsBlock ?? false;
     this.#attempts.sending(now, wait);
 
@@ -328,6 +330,13 @@ export class Claim {
     // If the release is delayed in the network, it must not release the lock that the next attempt gets.
     this.#id = newId();
     throw new UnavailableError(`acquire ${JSON.stringify(key)}: the grant arrived too late. Use a longer ttlMs`);
+  }
+
+  /** Reads the application's Date, because the tick comes from there too, also under a test's fake timers. */
+  #sinceDue(): number {
+    const { dueAt } = this.waiting;
+    if (dueAt === undefined) return 0;
+    return clamp(Date.now() - dueAt, 0, this.fields.every_ms ?? 0);
   }
 
   async #withdraw(timeoutMs: number, id = this.#id): Promise<void> {

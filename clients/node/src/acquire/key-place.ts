@@ -1,6 +1,7 @@
 import type { Holding } from "../hold/holding.js";
 import { Heir, Succession } from "../hold/succession.js";
 import type { Server } from "../requests/server.js";
+import { sizeOf } from "../rules/size.js";
 import { hopeMs, wantsBlock } from "../rules/streak.js";
 import type { Stopwatch } from "../runtime/clock.js";
 import { timeoutsAreFake } from "../runtime/timers.js";
@@ -46,8 +47,8 @@ export class KeyPlace {
 
     const isTimed = waitMs < Infinity || hasSignal;
     const timedKind = mayInherit ? "hopeful" : "timed";
-    const mostHolders = fields.shared ? Infinity : (fields.slots ?? 1);
-    this.#turn = server.queues.joinKey(fields.key, mostHolders, isTimed ? timedKind : "untimed");
+    const { weight, capacity } = sizeOf(fields);
+    this.#turn = server.queues.joinKey(fields.key, capacity / weight, isTimed ? timedKind : "untimed");
     this.#turn.caller = this.#heir;
   }
 

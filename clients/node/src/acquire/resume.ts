@@ -126,10 +126,10 @@ class Resumption {
       throw new UnavailableError(`resume ${JSON.stringify(this.key)}: the response arrived too late. Try again`);
     }
 
-    const { token, shares, once } = this.#parsed;
+    const { token, size, once } = this.#parsed;
     const { maxHoldMs, autoRenew } = this.settings;
     const grant = { token, left_ms, renew_within_ms, waited_ms: 0, handle: this.handle.trim() };
-    const leaseOptions = { maxHoldMs, autoRenew, shares, once, label: "", resumeLock: this.#resumeLock };
+    const leaseOptions = { maxHoldMs, autoRenew, size, once, label: "", resumeLock: this.#resumeLock };
     return accept(this.session, this.key, grant, sinceSent, leaseOptions);
   }
 }

@@ -20,7 +20,7 @@ const LONGEST_TIMEOUT = 5000;
 export function accept(
   session: Session, key: string, grant: Grant, sinceSent: Stopwatch, options: LeaseOptions, place?: KeyPlace,
 ): RenewedLease | WithheldGrant {
-  const holding = new Holding(session.holdings, { key, claim: grant.handle, shares: options.shares }, grant.left_ms);
+  const holding = new Holding(session.holdings, { key, claim: grant.handle, size: options.size }, grant.left_ms);
   if (holding.hasRivals) return new WithheldGrant(session, key, grant, sinceSent, options, holding);
 
   const succession = place?.beginStreak(grant, sinceSent, holding);

@@ -4,6 +4,7 @@
 // because it lists the async functions that await the running one. Each `run` therefore awaits its work in its own wrapper
 // function. The wrapper has a unique name only during a check, because error trackers group errors by function name.
 import { DeadlockError, withHolder, withKey } from "../errors.js";
+import { fitsBeside, type Size, unitsOf } from "../rules/size.js";
 import { callSites } from "../runtime/stack.js";
 import { nextTurn } from "../runtime/timers.js";
 import type { Holder } from "../types.js";
@@ -12,7 +13,7 @@ import type { Holder } from "../types.js";
 interface HeldLock {
   readonly key: string;
   /** Describes its holder, or returns undefined if the lease has ended or belongs to another store. */
-  holdIn(storeIdentity: unknown): { shared: boolean; holder: Holder } | undefined;
+  holdIn(storeIdentity: unknown): { size: Size; holder: Holder } | undefined;
 }
 
 /** For each key, the leases of the runs in progress, and their wrapper functions. */
@@ -44,17 +45,17 @@ export async function within<T>(leases: readonly HeldLock[], work: () => T | Pro
 }
 
 /**
- * Rejects with DeadlockError if the enclosing runs leave no room in a lock that admits `shares` holders. Otherwise it
- * returns the outermost one's holder, if any holds key.
+ * Rejects with DeadlockError if the enclosing runs leave no room for a lock of this size. Otherwise it returns the
+ * outermost one's holder, if any holds key.
  */
 export async function refuseDeadlock(
-  storeIdentity: unknown, key: string, shares: number, signals: readonly AbortSignal[],
+  storeIdentity: unknown, key: string, size: Size, signals: readonly AbortSignal[],
 ): Promise<Holder | undefined> {
   if (!open.has(key)) return undefined;
   const leases = await awaitingLeases(() => [...(open.get(key)?.keys() ?? [])]);
   const enclosing = leases.flatMap((lease) => lease.holdIn(storeIdentity) ?? []);
-  const hasRoom = enclosing.length < shares && enclosing.every(({ shared }) => shared);
-  if (hasRoom) return enclosing[0]?.holder;
+  const taken = enclosing.reduce((sum, hold) => sum + unitsOf(hold.size), 0);
+  if (fitsBeside(taken, size)) return enclosing[0]?.holder;
 
   for (const signal of signals) signal.throwIfAborted();
   throw deadlock(key, "an enclosing run holds the lock", enclosing[0]?.holder);

@@ -4,6 +4,7 @@ import { LOOKUP_TIMEOUT, type Server } from "../requests/server.js";
 import { withToken } from "../rules/handle.js";
 import { Pace } from "../rules/pace.js";
 import { wasLostBeforeRelease } from "../rules/release.js";
+import { isExclusive, type Size } from "../rules/size.js";
 import { Term } from "../rules/term.js";
 import { abortOverridden, lazySignal, override, type SignalName, signalOf } from "../runtime/abort.js";
 import { Cancellation } from "../runtime/cancellation.js";
@@ -34,8 +35,7 @@ interface Owner {
 export interface LeaseOptions {
   readonly maxHoldMs: number;
   readonly autoRenew: boolean;
-  /** How many holders the lock allows. */
-  readonly shares: number;
+  readonly size: Size;
   readonly label: string;
   /** A resumed lease has one. */
   readonly resumeLock?: ResumeLock;
@@ -243,16 +243,17 @@ export class RenewedLease implements Lease {
   }
 
   readonly fence = (transaction: Transaction, dialect: Dialect, resource = this.key): Promise<void> =>
-    new Guard(dialect, resource, { key: this.key, token: this.token, shared: this.#options.shares > 1 }).run(transaction);
+    new Guard(dialect, resource, { key: this.key, token: this.token, shared: !isExclusive(this.#options.size) }).run(transaction);
 
   /** Describes this holder, or returns undefined if the lease has ended or belongs to another store. */
-  holdIn(storeIdentity: unknown): { shared: boolean; holder: Holder } | undefined {
+  holdIn(storeIdentity: unknown): { size: Size; holder: Holder } | undefined {
     if (storeIdentity !== this.#server.storeIdentity) return undefined;
     if (this.#detectLoss() || this.#released) return undefined;
 
-    const { shares, label } = this.#options;
+    const { size, label } = this.#options;
     const leftMs = Math.floor(this.#term.expiry - this.#now());
-    return { shared: shares > 1, holder: { label, token: this.token, leftMs } };
+    const share = isExclusive(size) ? {} : { weight: size.weight };
+    return { size, holder: { label, token: this.token, leftMs, ...share } };
   }
 
   /** Reports the grant and all later events. */

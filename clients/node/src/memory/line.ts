@@ -1,15 +1,14 @@
 // The granting rule of internal/rule/line.go and internal/backlog/queue.go, for one key.
+import { fitsBeside, type Size, unitsOf } from "../rules/size.js";
 import type { Cancellation } from "../runtime/cancellation.js";
 import { clearTimeout, setTimeout } from "../runtime/timers.js";
 import type { Notice } from "../types.js";
 import { storeTime } from "./clock.js";
 
 /** A holder or a waiter. Its times are on the clock of `storeTime`. */
-export interface Entry {
+export interface Entry extends Size {
   readonly id: string;
   readonly label: string;
-  /** How many holders it allows, including itself. */
-  readonly capacity: number;
   readonly ttl: number;
   /** The period of a once job, or 0 for any other lock. */
   every: number;
@@ -69,16 +68,16 @@ export class Line {
   }
 
   /** Reports whether the entry and all waiters ahead of it fit beside the holders, within the smallest of their capacities. */
-  hasRoom({ id, capacity }: Entry): boolean {
-    const { holders } = this;
-    let [taken, limit] = [holders.length, capacity];
+  hasRoom({ id, weight, capacity }: Entry): boolean {
+    let taken = this.holders.reduce((sum, holder) => sum + unitsOf(holder), 0);
+    let limit = capacity;
     for (const ahead of this.#entries.values()) {
       if (ahead.id === id) break;
       if (ahead.token > 0) continue;
-      taken++;
+      taken += ahead.weight;
       limit = Math.min(limit, ahead.capacity);
     }
-    return taken < limit && holders.every((holder) => holder.capacity > 1);
+    return fitsBeside(taken, { weight, capacity: limit });
   }
 
   /** Resolves when the line may have room for the caller, when signal is aborted, or after timeoutMs. */

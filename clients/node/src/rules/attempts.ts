@@ -120,11 +120,17 @@ export class Attempts {
     return Math.max(this.#endsAt - this.#beganAt, 0);
   }
 
-  /** Returns for how long a once job has waited for the store, if its next request must say so. */
-  lateness(now: number): number | undefined {
-    if (!this.#limits.once || this.#firstSentAt === undefined) return undefined;
+  /**
+   * Returns how much of a once job's period has passed, if its next request must say so. That is its wait for the store, or
+   * the time since the tick that the caller has named, whichever is longer.
+   */
+  lateness(now: number, sinceDueMs = 0): number | undefined {
+    if (!this.#limits.once) return undefined;
     if (this.#hadHolder) return undefined; // After a wait for a holder, the period counts from the grant.
-    return Math.floor(now - this.#firstSentAt);
+    if (this.#firstSentAt === undefined && sinceDueMs <= 0) return undefined;
+
+    const waitedMs = now - (this.#firstSentAt ?? now);
+    return Math.floor(Math.max(waitedMs, sinceDueMs));
   }
 
   /** Records a request that may wait in the server for waitMs. */

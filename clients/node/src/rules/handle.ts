@@ -1,8 +1,9 @@
+import type { Size } from "./size.js";
+
 export interface ParsedHandle {
   key: string;
   token: bigint;
-  /** How many holders the lock allows, if each takes one unit. */
-  shares: number;
+  size: Size;
   once: boolean;
   id: string;
   ttlMs: number;
@@ -18,8 +19,8 @@ export function parseHandle(text: string): ParsedHandle {
     if (typeof k === "string" && [f, w, c].every(Number.isSafeInteger)) {
       const unitsPerMs = typeof s === "string" ? 1 : 1e6; // The oldest format names its store in s, and counts milliseconds.
       const ttlMs = typeof t === "number" ? Math.ceil(t / unitsPerMs) : 0;
-      const shares = w === c ? 1 : (c as number);
-      return { key: k, token: BigInt(f as number), shares, once: Boolean(e), id: typeof i === "string" ? i : "", ttlMs };
+      const size = { weight: w as number, capacity: c as number };
+      return { key: k, token: BigInt(f as number), size, once: Boolean(e), id: typeof i === "string" ? i : "", ttlMs };
     }
   } catch {
     // Malformed text gets the same error, below.

@@ -8,6 +8,7 @@
 // new lease when each rival is confirmed or has stopped, and the store has then confirmed the new lease too.
 //
 // Go and Python have the same rule, and all three must pass clients/testdata/own-holder.json.
+import { isExclusive, type Size } from "./size.js";
 
 /** How often the store is asked about a rival, because any request can be lost. */
 export const ASK_EVERY = 1000;
@@ -20,8 +21,7 @@ export interface Granted {
   readonly key: string;
   /** Leases with the same text here are on the same claim. */
   readonly claim: { toString(): string };
-  /** How many holders the lock allows. */
-  readonly shares: number;
+  readonly size: Size;
 }
 
 /**
@@ -82,7 +82,9 @@ export interface Loss {
 
 interface KeyEntries<L> {
   newest: Entry<L> | undefined;
-  count: number;
+  /** The sum of their weights. */
+  weight: number;
+  /** How many of them are exclusive. */
   exclusive: number;
 }
 
@@ -97,22 +99,22 @@ export class Holdings<L> {
    * before a Wait says so.
    */
   add(entry: Entry<L>): readonly Rival<L>[] {
-    const { key, shares } = entry.granted;
+    const { key, size } = entry.granted;
     let all = this.#byKey.get(key);
     if (!all) {
-      all = { newest: undefined, count: 0, exclusive: 0 };
+      all = { newest: undefined, weight: 0, exclusive: 0 };
       this.#byKey.set(key, all);
     }
 
-    const fits = all.exclusive === 0 && all.count < shares;
+    const fits = all.exclusive === 0 && all.weight + size.weight <= size.capacity;
     const rivals = fits ? NO_RIVALS : doubtOthers(all, entry.granted);
     entry.state = rivals.length > 0 ? "withheld" : "held";
 
     entry.older = all.newest;
     if (all.newest) all.newest.newer = entry;
     all.newest = entry;
-    all.count++;
-    if (shares === 1) all.exclusive++;
+    all.weight += size.weight;
+    if (isExclusive(size)) all.exclusive++;
     return rivals;
   }
 
@@ -125,16 +127,16 @@ export class Holdings<L> {
     if (entry.state === "unlisted") return;
     entry.state = "unlisted";
 
-    const { key, shares } = entry.granted;
+    const { key, size } = entry.granted;
     const all = this.#byKey.get(key)!;
     if (entry.older) entry.older.newer = entry.newer;
     if (entry.newer) entry.newer.older = entry.older;
     else all.newest = entry.older;
     entry.older = entry.newer = undefined;
 
-    all.count--;
-    if (shares === 1) all.exclusive--;
-    if (all.count === 0) this.#byKey.delete(key);
+    all.weight -= size.weight;
+    if (isExclusive(size)) all.exclusive--;
+    if (all.weight === 0) this.#byKey.delete(key);
   }
 
   /**

@@ -2,7 +2,7 @@
 //
 // Python has the same rule, and Go's is in internal/retry.
 
-/** A longer pause counts against a wait limit, because a request handler must answer soon. */
+/** Even a try waits for a shorter pause. A longer one counts against a wait limit, because a request handler must answer soon. */
 export const SHORT_PAUSE = 3000;
 /** The longest time between the known end of a pause and a refusal that still belongs to it. */
 const SAME_PAUSE = 2000;

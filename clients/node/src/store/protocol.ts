@@ -81,17 +81,14 @@ export function firstHolder(holders?: StoredHolder[]): Holder | undefined {
 /** The milliseconds since a holder's grant, if the store knows them, and it has not finished. */
 export const workingFor = new WeakMap<Holder, number>();
 
-/** The holders that have only a share of their key. */
-export const sharers = new WeakSet<Holder>();
-
 /** The name by which the store can force a holder's release. It is no property, because on Redis it is a secret. */
 export const storedName = new WeakMap<Holder, string>();
 
-export function holderOf({ holder: name, label, token, left_ms, age_ms = -1, done, shared }: StoredHolder): Holder {
-  const holder = { label, token: token ? BigInt(token) : undefined, leftMs: left_ms >= 0 ? left_ms : undefined };
+export function holderOf({ holder: name, label, token, left_ms, age_ms = -1, done, shared, weight = 1 }: StoredHolder): Holder {
+  const share = shared ? { weight } : {};
+  const holder = { label, token: token ? BigInt(token) : undefined, leftMs: left_ms >= 0 ? left_ms : undefined, ...share };
   if (token && age_ms >= 0 && !done) workingFor.set(holder, age_ms);
   storedName.set(holder, name);
-  if (shared) sharers.add(holder);
   return holder;
 }
 

@@ -10,6 +10,8 @@ export interface ClaimFields {
   label: string;
   ttl_ms: number;
   slots?: number;
+  /** How many of the slots it takes. Default 1. */
+  weight?: number;
   shared?: true;
   /** The interval of a once job's schedule. The store derives the period from it. */
   every_ms?: number;
@@ -48,8 +50,8 @@ export interface StoredHolder {
 
 export interface Requests {
   /**
-   * A retry has the same id, and gets the same grant or place in the queue. late_ms is how long the earlier requests of a
-   * once job have waited for the store. wantsBlock asks for the tokens that hand-overs need.
+   * A retry has the same id, and gets the same grant or place in the queue. late_ms is how much of a once job's period
+   * has passed before this request. wantsBlock asks for the tokens that hand-overs need.
    */
   acquire: ClaimFields & { id: string; wait_ms: number; late_ms?: number; wantsBlock?: boolean };
   withdraw: ClaimFields & { id: string };

@@ -58,8 +58,8 @@ export class Queues {
   }
 
   /**
-   * Queues a waiter for a lock that allows `shares` holders. Exclusive waiters send their requests one at a time, and
-   * shared waiters concurrently. Timed waiters also send concurrently, or each would join the store's queue too late.
+   * Queues a waiter for a lock that fits `shares` times into its key. Exclusive waiters send their requests one at a time,
+   * and shared waiters concurrently. Timed waiters also send concurrently, or each would join the store's queue too late.
    */
   joinKey(key: string, shares: number, kind: Kind): Turn {
     const name = `${kind} ${key}`;

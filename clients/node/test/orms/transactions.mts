@@ -984,6 +984,13 @@ test("only a once whose work was called counts as a run", async () => {
   await assert.rejects(once.transaction(admins.postgres, "postgres", () => {}), LockHeldError);
 });
 
+test("the period of a once counts from its tick", async () => {
+  const hour = 3_600_000;
+  const once = client.once("late job", 12 * hour, { due: new Date(Date.now() - 5 * hour) });
+  await once.transaction(admins.postgres, "postgres", () => {});
+  assert.equal(Math.round((await once.holders())[0]!.leftMs! / hour), 6);
+});
+
 test("no work starts after a loss", async (t) => {
   const slow = { totalCount: 0, connect: () => lose().then(() => admins.postgres.connect()) };
   const work = t.mock.fn();
