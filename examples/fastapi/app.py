@@ -3,8 +3,10 @@
 import asyncio
 import logging
 import os
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from datetime import datetime, timezone
 from typing import Annotated
 
 import pawlock
@@ -57,8 +59,10 @@ class Report(Base):
 
 
 async def write_report() -> None:
-    # Every worker calls this. With half of its interval, even a start that is seconds late blocks no run.
-    once = locks.once("report", every=REPORT_SECONDS / 2, max_hold=REPORT_MAX_HOLD_SECONDS)
+    # Every worker calls this. Each run names its tick, so one that starts late does not block the next.
+    # APScheduler does not pass the tick to a job, so round the clock down.
+    tick = datetime.fromtimestamp(time.time() // REPORT_SECONDS * REPORT_SECONDS, timezone.utc)
+    once = locks.once("report", every=REPORT_SECONDS, due=tick, max_hold=REPORT_MAX_HOLD_SECONDS)
     async with reporting:
         try:
             lease = await once.acquire_async()
@@ -101,7 +105,9 @@ async def increment(id: CounterId) -> dict[str, int]:
 @app.exception_handler(pawlock.PawlError)
 async def lock_failed(request: Request, error: pawlock.PawlError) -> Response:
     status = 409 if isinstance(error, pawlock.LockHeldError) else 503
-    if status == 503:
+    if isinstance(error, pawlock.DeadlockError):  # a bug in this service, which no retry mends
+        status = 500
+    if status != 409:
         logging.getLogger(__name__).error("%s", error)
     return JSONResponse({"error": type(error).__name__}, status)
 

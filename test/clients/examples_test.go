@@ -65,7 +65,7 @@ async def decorated(id: int, session: Annotated[AsyncSession, Depends(committing
 `+change(t, e.excerpt(t, "async def increment", "\n\n\n"), begin, "sessions.begin()", "def increment", "def unlocked")+`
 @app.post("/counters/{id}/unfenced")
 `+change(t, e.excerpt(t, "async def increment", "\n\n\n"), ".transaction(sessions)", ", sessions.begin()", "def increment", "def unfenced")+"\n"+last,
-		"REPORT_SECONDS / 2", "REPORT_SECONDS",
+		", due=tick", "",
 	), "add", "decorated")
 }
 

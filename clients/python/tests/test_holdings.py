@@ -6,6 +6,7 @@ import unittest
 from pathlib import Path
 
 from pawlock._rules.holdings import Caller, Entry, Holdings, Wait
+from pawlock._rules.size import UNLIMITED, Size
 
 TABLE = json.loads((Path(__file__).parents[2] / "testdata" / "own-holder.json").read_text())
 KINDS = "add", "remove", "lose", "send", "confirm", "next", "renewed"
@@ -25,7 +26,8 @@ class Player:
 
     def add(self, name, step):
         step = TABLE["usualAdd"] | step
-        entry = self.entries[name] = Entry(step["key"], step.get("claim", name), step["capacity"] or math.inf)
+        size = Size(step["weight"], step["capacity"] or UNLIMITED)
+        entry = self.entries[name] = Entry(step["key"], step.get("claim", name), size)
         self.names[entry] = name
         rivals = self.holdings.add(entry)
         limits = seconds(step["patienceMs"]), seconds(step.get("storeWaitMs", 0))

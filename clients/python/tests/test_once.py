@@ -3,10 +3,16 @@
 import asyncio
 import time
 import unittest
+from datetime import date, datetime, timedelta, timezone
 from unittest import mock
+
+from test_outcomes import begin_in_sqlite
 
 from pawlock import LockHeldError, MemoryClient, OverrunError
 from pawlock._acquire.claim import Claim
+from pawlock._sql.library import Database
+
+HOUR = 3600
 
 
 class Once(unittest.TestCase):
@@ -66,3 +72,54 @@ class Once(unittest.TestCase):
         job = self.client.once("job", 3600)
         with job:
             self.assertRaises(LockHeldError, job.acquire)
+
+
+class Due(unittest.TestCase):
+    """A job for every twelve hours, whose period is eleven."""
+
+    def setUp(self):
+        self.client = MemoryClient()
+        self.addCleanup(self.client.close)
+
+    def job(self, key, hours_late):
+        due = datetime.now(timezone(timedelta(hours=-7))) - timedelta(hours=hours_late)
+        return self.client.once(key, 12 * HOUR, due=due)
+
+    def assert_locked_for(self, hours, job):
+        self.assertAlmostEqual(job.holders()[0].left, hours * HOUR, delta=600)
+        self.assertRaises(LockHeldError, job.acquire)
+
+    def test_the_period_counts_from_the_tick(self):
+        def in_transaction(job):
+            with mock.patch("pawlock._sql.libraries.database_of", return_value=Database(begin_in_sqlite)):
+                block = job.transaction(None)
+            with block:
+                pass
+
+        for name, run in {
+            "thread": lambda job: job.acquire().release(),
+            "task": lambda job: asyncio.run(job.acquire_async()).release(),
+            "multi": lambda job: self.client.multi(job, self.client.mutex("other")).acquire().release(),
+            "transaction": in_transaction,
+        }.items():
+            with self.subTest(name):
+                job = self.job(name, hours_late=4)
+                run(job)
+                self.assert_locked_for(7, job)
+
+    def test_a_future_tick_counts_as_none_and_an_ancient_one_leaves_a_sixth(self):
+        for name, hours_late, want in ("future", -4, 11), ("ancient", 10**7, 11 / 6):
+            with self.subTest(name):
+                job = self.job(name, hours_late)
+                job.acquire().release()
+                self.assert_locked_for(want, job)
+
+    def test_it_must_be_a_datetime_with_a_time_zone(self):
+        naive = datetime.now(timezone.utc).replace(tzinfo=None)
+        for due, want in (naive, ValueError), (date(2027, 1, 1), TypeError), (time.time(), TypeError):
+            self.assertRaisesRegex(want, "due of 'k' .* time zone", self.client.once, "k", 60, due=due)
+
+    def test_it_is_no_decorator(self):
+        job = self.job("k", 0)
+        self.assertRaisesRegex(TypeError, r"with client\.once\(key, every, due=tick\)", job, print)
+        self.assertRaisesRegex(TypeError, r"with client\.multi", self.client.multi(job), print)

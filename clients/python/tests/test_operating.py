@@ -68,6 +68,14 @@ class OnAMemoryClient(unittest.IsolatedAsyncioTestCase):
         with self.lock, self.assertRaises(pawlock.DeadlockError) as deadlock:
             self.client.mutex(self.key).acquire()
         self.assertEqual(deadlock.exception.key, self.key)
+        self.assertEqual(deadlock.exception.holder.label, "ann")
+        self.assertNotIsInstance(deadlock.exception, LockHeldError)  # A retry loop would repeat it forever.
+
+    def test_the_longest_reason_arrives(self):
+        with self.lock as lease:
+            self.client.ask_release(self.key, "é" * 256)
+            lease.renew()
+            self.assertEqual(lease.notice.why, "é" * 256)
 
     def test_a_released_handle_is_not_called_expired(self):
         handle = self.lock.acquire().detach()
@@ -86,6 +94,20 @@ if url := os.environ.get("PAWL_TEST_SERVER"):
     class OnASharedServer(OnAMemoryClient):
         def new_client(self):
             return Client(url, label="ann")
+
+
+class Mistakes(Stage):
+    def test_a_missing_key_and_an_overlong_reason_fail_without_a_request(self):
+        self.patch("pawlock._requests.server.Server.send", side_effect=AssertionError)
+        for key, why, want in [
+            ("", "", "key is '': pass the key"),
+            (None, "", "key is None: pass the key"),
+            ("k", "é" * 257, "why has 514 bytes: at most 512"),
+        ]:
+            for call, *holder in (self.client.ask_release,), (self.client.force_release, None):
+                with self.subTest(want), self.assertRaisesRegex(ValueError, want) as raised:
+                    call(key, *holder, why)
+                self.assertIsInstance(raised.exception, pawlock.PawlError)
 
 
 class InAPause(Stage):

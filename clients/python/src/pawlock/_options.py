@@ -1,7 +1,7 @@
 """Checks the options of a client and of its locks, and converts their durations to seconds."""
 
 import math
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import NamedTuple
 
 DEFAULT_TTL = 30
@@ -35,6 +35,15 @@ def check_bool(name: str, key: str | None, value: bool) -> None:
     if not isinstance(value, bool):
         what = name if key is None else f"{name} of {key!r}"
         raise TypeError(f"{what} is {value!r}: pass True or False")
+
+
+def unix_time(name: str, key: str, value: datetime) -> float:
+    advice = "pass a datetime with a time zone, such as datetime.fromtimestamp(tick, timezone.utc)"
+    if not isinstance(value, datetime):
+        raise TypeError(f"{name} of {key!r} is {value!r}: {advice}")
+    if value.utcoffset() is None:  # It may be local time or UTC.
+        raise ValueError(f"{name} of {key!r} is {value!r}: {advice}")
+    return value.timestamp()
 
 
 def wait_seconds(key: str | None, wait: Duration) -> float:

@@ -14,6 +14,8 @@ class Holder:
     """Its fencing token, or None if it has none or the store does not report it."""
     left: float | None
     """Seconds until its lock expires unless renewed, or None if there is no known expiry."""
+    weight: int = 1
+    """How many slots of a semaphore it takes. It is 1 for any other lock."""
 
     # What else the server has said of it: see _entry_of. It is no field, so asdict and astuple leave it out.
     _entry: ClassVar[dict[str, Any]] = {}
@@ -43,7 +45,7 @@ def read_holder(entry: dict[str, Any]) -> Holder:
     """Return the holder that one entry of a response's "holders" describes."""
     left_ms = entry["left_ms"]
     left = left_ms / 1000 if left_ms >= 0 else None
-    holder = Holder(entry["label"], entry["token"] or None, left)
+    holder = Holder(entry["label"], entry["token"] or None, left, entry.get("weight", 1))
     object.__setattr__(holder, "_entry", entry)
     return holder
 

@@ -122,7 +122,7 @@ class Claim:
         self._response_timeout = min(max(spec.ttl / 3, 2), 5)
 
         self._request_limit = at_once()
-        shares = self._request_limit if spec.shared else spec.slots or 1
+        shares = self._request_limit if spec.shared else (spec.slots or 1) // spec.weight
         kin = (self._keeper, spec.ttl) if is_alone and self._may_hand_over() else None
         self._key_turn = KeyTurn(server.store, spec.key, self._request_limit, shares, wait < math.inf, kin)
         self._was_queued = False
@@ -238,7 +238,7 @@ class Claim:
     def _withhold(self, grant: Grant) -> Withheld | None:
         """List grant in the client's holdings. Return None if it has no rivals."""
         handle = grant.fields["handle"]
-        self._entry = entry = Entry(self._key, handle, self._spec.shares)
+        self._entry = entry = Entry(self._key, handle, self._spec.size)
         rivals = [] if self._spec.is_stranger else self._keeper.holdings.add(entry)
         if not rivals:
             return None
@@ -316,7 +316,6 @@ class Claim:
                 grant,
                 since,
                 spec.max_hold,
-                shared=self._entry.capacity != 1,
                 auto_renew=spec.auto_renew,
                 label=str(self._fields["label"]),
                 once=bool(spec.every_ms),
@@ -434,7 +433,7 @@ class Claim:
 
         name = self._server.store, self._key
         try:
-            with task_leases.abort_on_deadlock(name, self._spec.shares, self.abort):
+            with task_leases.abort_on_deadlock(name, self._spec.size, self.abort):
                 return self._acquire(urgent)
         except AbortedError as aborted:
             raise self.abort.error or aborted from None
@@ -588,7 +587,7 @@ class Claim:
         """Return the next request. Call it just before sending, because the lease counts from now."""
         body = self._body(wait)
         now = clock.now()
-        if self._spec.every_ms and (late := self._attempts.lateness(now)) is not None:
+        if (late := self._attempts.lateness(now, self._spec.since_due())) is not None:
             body["late_ms"] = math.floor(late * 1000)
         self._attempts.sending(now, wait)
         return body

@@ -76,7 +76,7 @@ class Order:
         return Claim(self.spec, wait, outage_wait, self.abort, clock.now(), events, None, retries, on_rivals)
 
     def explaining(self) -> AbstractContextManager[None]:
-        """Turn the failed try of a nested read lock into DeadlockError."""
+        """Explain the failed try of a nested read lock."""
         return nesting.refusing_to_wait(self.spec.key, self._enclosing) if self._enclosing else _NOT_NESTED
 
     def _left(self) -> float:
@@ -86,13 +86,12 @@ class Order:
 
 
 def _check_nesting(spec: Spec, blocking: bool) -> Holder | None:
-    """Raise DeadlockError if the caller would wait for itself.
+    """Raise DeadlockError if the caller would wait for itself, or LockHeldError if for its event loop.
 
     For a nested read lock, which only might, return the enclosing holder.
     """
     store = spec.session.server.store
-    shares = spec.shares
-    enclosing = nesting.refuse_deadlock(store, spec.key, shares)
+    enclosing = nesting.refuse_deadlock(store, spec.key, spec.size)
     if blocking:
-        task_leases.refuse_deadlock((store, spec.key), shares)
+        task_leases.refuse_deadlock((store, spec.key), spec.size)
     return enclosing if spec.shared else None

@@ -46,14 +46,14 @@ class Resumption:
         self._auto_renew = auto_renew
         self._resume_lock = ResumeLock(server, self._handle, session.label())
         self._renew_lock = partial(server.send, "renew", self._handle.key, {"handle": self._text})
-        self._entry = Entry(self._handle.key, self._text, self._handle.shares)
+        self._entry = Entry(self._handle.key, self._text, self._handle.size)
         self._abort = Abort()
 
         self._give_up = clock.now() + LONGEST_PAUSE
         self._poll = min(self._handle.ttl_ms / 1000 / 6, PAUSE_POLL)
         self._warning = OutageWarning(server)
 
-        self._guards_rows = guards_rows and not (self._handle.shared or self._handle.once)
+        self._guards_rows = guards_rows and self._handle.size.is_exclusive and not self._handle.once
         if self._guards_rows:
             hosts.refuse_open_transaction(self._handle.key)
 
@@ -134,7 +134,6 @@ class Resumption:
             grant.fields,
             grant.since,
             self._max_hold,
-            shared=self._handle.shared,
             auto_renew=self._auto_renew,
             resumed=True,
             once=self._handle.once,

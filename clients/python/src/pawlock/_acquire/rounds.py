@@ -42,7 +42,7 @@ class Rounds:
         self._patient_until = began + patience(limit)
         self._pauses_until: float | None = None  # set by the first round, because the lobby does not count
 
-        exclusive_keys = [order.spec.key for order in orders if order.spec.shares == 1]
+        exclusive_keys = [order.spec.key for order in orders if order.spec.size.is_exclusive]
         self._visit = LobbyVisit(self._keeper, exclusive_keys, self._patient_until)
         self._thread_turn: ThreadTurn | None = None  # Only a task has one, once it has passed the lobby.
 
@@ -76,7 +76,7 @@ class Rounds:
     @contextmanager
     def queued(self, start: Callable[[], None], cancelled: Callable[[], bool]) -> Iterator[None]:
         """Call start when a task that has passed the lobby may use a thread."""
-        shared_keys = [order.spec.key for order in self._orders if order.spec.shares != 1]
+        shared_keys = [order.spec.key for order in self._orders if not order.spec.size.is_exclusive]
         keys = frozenset(self._visit.wanted_keys() + shared_keys)
         turn = self._thread_turn = ThreadTurn(self._session.server.store, keys, self._keys[0], at_once())
 

@@ -147,7 +147,9 @@ class Withheld:
 
     def _holder(self) -> Holder | None:
         left = self._term.expires_at - clock.now()
-        return Holder(self._keeper.label, self._grant.fields["token"], left) if left > 0 else None
+        if left <= 0:
+            return None
+        return Holder(self._keeper.label, self._grant.fields["token"], left, self._entry.size.weight)
 
     def _renew_for_rival(self) -> PawlError | None:
         """Renew, and record nothing: outwait learns of a loss from its own renewal."""

@@ -1,4 +1,4 @@
-"""Detects a caller that waits for a lock which an enclosing `with` block holds.
+"""Finds the `with` blocks that enclose a caller, which must not wait for their locks, and may use them.
 
 Running in the same thread does not prove that: a pool may enter a block in one thread, give that thread other
 work, and exit the block in another. The function with the `with` statement must also be on the stack.
@@ -13,8 +13,10 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from types import FrameType
+from typing import Any, Protocol
 
 from .._errors import DeadlockError, LockHeldError
+from .._rules.size import Size
 from .._runtime.loops import running_loop
 from .._values import Holder
 
@@ -23,17 +25,25 @@ GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 ADVICE = "Remove the inner lock. If its code needs the lease, pass it as an argument"
 
 
+class _Lease(Protocol):
+    key: str
+
+    def check(self) -> None: ...
+
+
 @dataclass(eq=False)
 class _Block:
     frame_id: int
     # Holding the frame stops another from reusing frame_id. It is None for a generator, because the reference
     # would keep the garbage collector from closing an abandoned one.
     frame: FrameType | None
-    shared: bool
+    store: object
+    lease: _Lease
+    size: Size
     holder: Callable[[], Holder | None]  # returns None after a loss or a release
 
 
-_open: dict[tuple[object, str, object], list[_Block]] = {}  # by store, key and owner
+_open: dict[tuple[str, object], list[_Block]] = {}  # by key and owner
 
 
 def owner() -> object:
@@ -52,7 +62,7 @@ def caller() -> FrameType:
 
 
 def note(
-    store: object, key: str, shared: bool, holder: Callable[[], Holder | None], caller: FrameType
+    store: object, lease: _Lease, size: Size, holder: Callable[[], Holder | None], caller: FrameType
 ) -> Callable[[], None]:
     """Record the block that the frame `caller` is entering, and return a function that forgets it."""
     frame = caller
@@ -64,15 +74,17 @@ def note(
     if not _begins_a_block(frame):
         return lambda: None
 
-    name = (store, key, owner())
-    block = _Block(id(frame), None if frame.f_code.co_flags & GENERATOR else frame, shared, holder)
+    name = (lease.key, owner())
+    kept_frame = None if frame.f_code.co_flags & GENERATOR else frame
+    block = _Block(id(frame), kept_frame, store, lease, size, holder)
     blocks = _open.setdefault(name, [])
     blocks.append(block)
 
     def forget() -> None:
         block.holder = lambda: None
-        blocks.remove(block)
-        if not blocks:
+        if block in blocks:  # After a signal, this may be the second call.
+            blocks.remove(block)
+        if not blocks and _open.get(name) is blocks:
             _open.pop(name, None)
 
     return forget
@@ -95,18 +107,26 @@ def is_at_with_statement(frame: FrameType) -> bool:
     return dis.opname[code[frame.f_lasti - 2]] == "LOAD_SPECIAL"  # Python 3.14
 
 
-def refuse_deadlock(store: object, key: str, shares: float) -> Holder | None:
-    """Raise DeadlockError if the enclosing blocks leave no room in a lock that admits `shares` holders.
+def enclosing_lease(key: str) -> Any:
+    """Return the lease of the innermost block on key, or None. Raise LockLostError if that lease is lost."""
+    for block in reversed(_enclosing_blocks(key)):
+        if block.holder():
+            return block.lease
+        block.lease.check()  # If it passes, the block has ended without __exit__, and its release is due.
+    return None
+
+
+def refuse_deadlock(store: object, key: str, size: Size) -> Holder | None:
+    """Raise DeadlockError if the enclosing blocks leave no room for a lock of that size.
 
     If enclosing blocks hold key but leave room, return the outermost block's holder.
     """
-    around = _enclosing_blocks(store, key)
+    around = [block for block in _enclosing_blocks(key) if block.store == store and block.holder()]
     if not around:
         return None
 
     holder = around[0].holder()
-    has_room = len(around) < shares and all(block.shared for block in around)
-    if has_room:
+    if size.fits_beside(sum(block.size.units for block in around)):
         return holder
 
     who = f" as {holder.label}" if holder and holder.label else ""
@@ -119,15 +139,15 @@ def refuse_deadlock(store: object, key: str, shares: float) -> Holder | None:
     raise error
 
 
-def _enclosing_blocks(store: object, key: str) -> list[_Block]:
-    """Return the blocks on the caller's stack that hold key, outermost first."""
+def _enclosing_blocks(key: str) -> list[_Block]:
+    """Return the blocks on key that are on the caller's stack, in any store, outermost first."""
     if not _open:
         return []
 
     us = owner()
     thread = threading.get_ident()
-    blocks = _open.get((store, key, us), []).copy()
-    outside_the_loop = [] if us == thread else _open.get((store, key, thread), []).copy()
+    blocks = _open.get((key, us), []).copy()
+    outside_the_loop = [] if us == thread else _open.get((key, thread), []).copy()
     if not blocks and not outside_the_loop:
         return []
 
@@ -140,19 +160,20 @@ def _enclosing_blocks(store: object, key: str) -> list[_Block]:
             blocks = outside_the_loop + blocks
             outside_the_loop = []
         frame = frame.f_back
-    return [block for block in blocks if block.frame_id in callers and block.holder()]
+    return [block for block in blocks if block.frame_id in callers]
 
 
 @contextmanager
 def refusing_to_wait(key: str, enclosing: Holder) -> Iterator[None]:
-    """Turn the failed try of a nested read lock into DeadlockError.
+    """Explain the failed try of a nested read lock.
 
-    Only a writer in the queue keeps out a reader, and that writer waits for the enclosing block.
+    Only a writer in the queue keeps out a reader, and that writer waits for the enclosing block. It is no
+    DeadlockError, because a retry of the enclosing block succeeds once the writer has had its turn.
     """
     try:
         yield
     except LockHeldError as held:
-        error = DeadlockError(
+        error = LockHeldError(
             f"acquire {key!r}: a writer waits for the read lock of an enclosing block, "
             f"so this call would wait for itself. {ADVICE}",
             key=key,

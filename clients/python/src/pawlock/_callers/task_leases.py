@@ -3,6 +3,8 @@
 Those tasks can't release until the acquire returns, and their leases are still renewed, so the wait would
 never end. A task that is ahead in the queue may get the lock only after the wait has begun, so each grant to
 a task checks the blocked callers again.
+
+The caller gets LockHeldError, and not DeadlockError, because a retry succeeds once that task has released.
 """
 
 import asyncio
@@ -13,8 +15,9 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import Any, NamedTuple
 
-from .._errors import DeadlockError
+from .._errors import LockHeldError
 from .._requests.turns import Abort
+from .._rules.size import Size
 from .._runtime import native
 from .._runtime.loops import running_loop
 from .._values import Holder
@@ -46,14 +49,14 @@ class TaskLease(NamedTuple):
     """A lease that a task holds."""
 
     owner: Owner
-    shared: bool
+    size: Size
     holder: Callable[[], Holder | None]  # returns None after a loss or a release
 
 
 class _BlockedCaller:
-    def __init__(self, name: Name, shares: float) -> None:
+    def __init__(self, name: Name, size: Size) -> None:
         self.name = name
-        self.shares = shares
+        self.size = size
         self.loop = asyncio.get_running_loop()
         self.task = asyncio.current_task()
 
@@ -96,16 +99,16 @@ def is_asyncio_coroutine(frame: FrameType) -> bool:
     return bool(is_async) and blocks_a_loop()
 
 
-def refuse_deadlock(name: Name, shares: float) -> None:
-    """Raise DeadlockError if this loop's tasks leave no room in a lock that admits `shares` holders."""
-    if blocks_a_loop() and (error := _deadlock_of(_BlockedCaller(name, shares))):
+def refuse_deadlock(name: Name, size: Size) -> None:
+    """Raise LockHeldError if this loop's tasks leave no room for a lock of that size."""
+    if blocks_a_loop() and (error := _deadlock_of(_BlockedCaller(name, size))):
         raise error
 
 
 @contextmanager
-def abort_on_deadlock(name: Name, shares: float, abort: Abort) -> Iterator[None]:
+def abort_on_deadlock(name: Name, size: Size, abort: Abort) -> Iterator[None]:
     """Set abort and its error as soon as refuse_deadlock would raise."""
-    caller = _BlockedCaller(name, shares)
+    caller = _BlockedCaller(name, size)
     try:
         _blocked[caller] = abort
         _abort_if_deadlocked(caller, abort)
@@ -125,14 +128,14 @@ def _abort_if_deadlocked(caller: _BlockedCaller, abort: Abort) -> None:
         abort.fail(error)
 
 
-def _deadlock_of(caller: _BlockedCaller) -> DeadlockError | None:
+def _deadlock_of(caller: _BlockedCaller) -> LockHeldError | None:
     leases = _leases.get(caller.name, {}).copy().values()
     stopped = [lease for lease in leases if lease.owner.is_stopped_by(caller) and lease.holder()]
-    if len(stopped) < caller.shares and all(lease.shared for lease in stopped):
+    if caller.size.fits_beside(sum(lease.size.units for lease in stopped)):
         return None
 
     _, key = caller.name
-    error = DeadlockError(
+    error = LockHeldError(
         f"acquire {key!r}: a task holds the lock, and waiting here would block its event loop. "
         "Write async with, or await acquire_async()",
         key=key,

@@ -100,7 +100,6 @@ class Lease(Held):
         since: float,
         max_hold: float,
         *,
-        shared: bool,
         auto_renew: bool,
         label: str = "",
         resumed: bool = False,
@@ -126,7 +125,6 @@ class Lease(Held):
         self._handle = grant["handle"]
         self._resume_lock = resume_lock
         self._auto_renew = auto_renew
-        self._shared = shared
         self._label = label
         self._resumed = resumed
         self._is_stranger = is_stranger  # whether MemoryClient.occupy has acquired it
@@ -769,11 +767,14 @@ class Lease(Held):
             StaleTokenError: A later holder has written to the resource.
             PawlError: No transaction is open, or a different lock protects the resource.
         """
-        Guard(dialect, resource, self.key, self.token, self._shared).run(cursor)
+        self._guard(dialect, resource).run(cursor)
 
     async def fence_async(self, cursor: Any, dialect: str, resource: str | None = None) -> None:
         """Like fence, but for an async cursor, an asyncpg connection, or SQLAlchemy's async classes."""
-        await Guard(dialect, resource, self.key, self.token, self._shared).run_async(cursor)
+        await self._guard(dialect, resource).run_async(cursor)
+
+    def _guard(self, dialect: str, resource: str | None) -> Guard:
+        return Guard(dialect, resource, self.key, self.token, not self._entry.size.is_exclusive)
 
     # What ties a lease to its observer, its with block and its task
 
@@ -812,7 +813,7 @@ class Lease(Held):
 
             self._keeper.blocks[self] = Runner.current()
             self._forget_block = nesting.note(
-                self._server.store, self.key, self._shared, self._holder, caller
+                self._server.store, self, self._entry.size, self._holder, caller
             )
 
         if owner := task_leases.current_owner(None):
@@ -842,7 +843,7 @@ class Lease(Held):
             return
 
         name = self._server.store, self.key
-        task_leases.note(name, self, task_leases.TaskLease(owner, self._shared, self._holder))
+        task_leases.note(name, self, task_leases.TaskLease(owner, self._entry.size, self._holder))
 
         # The lease may have ended in another thread before its owner was recorded.
         if self._term.is_over():
@@ -854,7 +855,7 @@ class Lease(Held):
             return None
         if any(watch() is None for watch in self._exit_watches):  # Its block is over, and its release is due.
             return None
-        return Holder(self._label, self.token, self._term.expires_at - clock.now())
+        return Holder(self._label, self.token, self._term.expires_at - clock.now(), self._entry.size.weight)
 
 
 def report_grant(lease: Lease, events: AcquireEvents) -> None:

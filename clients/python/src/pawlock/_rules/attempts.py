@@ -91,13 +91,20 @@ class Attempts:
             return 0
         return max(self.ends_at - now, 0)
 
-    def lateness(self, now: float) -> float | None:
-        """Return for how long a once job has waited for the store, if its next request must say so."""
-        if not self._limits.once or self._first_sent_at is None:
+    def lateness(self, now: float, since_due: float | None = None) -> float | None:
+        """Return how much of its period a once job has used up, if its next request must say so.
+
+        That is its wait for the store, or since_due, the time since the tick that it has named, if that is
+        longer. A tick in the future counts as none.
+        """
+        if not self._limits.once:
             return None
         if self._had_holder:  # After a wait for a holder, the period counts from the grant.
             return None
-        return now - self._first_sent_at
+
+        if self._first_sent_at is None:
+            return None if since_due is None else max(since_due, 0)
+        return max(now - self._first_sent_at, since_due or 0)
 
     def sending(self, now: float, wait: float) -> None:
         """Record a request that may wait in the server for `wait` seconds."""

@@ -15,6 +15,8 @@ the caller's clock. One mutex must guard a Holdings, its entries and its waits.
 from collections import deque
 from typing import Literal, NamedTuple
 
+from .size import Size
+
 ASK_EVERY = 1.0  # how often the store is asked about a rival, because any request can be lost
 TRY_LIMIT = 5.0  # how long a try waits for its rivals. A rival stays valid while the store says nothing.
 
@@ -34,14 +36,14 @@ Verdict = Literal["deliver", "start_over", "fail"]
 
 
 class Entry:
-    """A lease's place in the Holdings. capacity is how many may hold the key, including this lease."""
+    """A lease's place in the Holdings."""
 
-    __slots__ = ("capacity", "claim", "confirmed", "doubts", "is_listed", "key", "state")
+    __slots__ = ("claim", "confirmed", "doubts", "is_listed", "key", "size", "state")
 
-    def __init__(self, key: str, claim: str, capacity: float) -> None:
+    def __init__(self, key: str, claim: str, size: Size) -> None:
         self.key = key
         self.claim = claim
-        self.capacity = capacity
+        self.size = size
         self.is_listed = False
         self.state: State = "held"
 
@@ -75,21 +77,22 @@ class Holdings:
     __slots__ = ("_by_key",)
 
     def __init__(self) -> None:
-        # All entries of a key, oldest first, and the exclusive ones among them.
-        self._by_key: dict[str, tuple[dict[Entry, None], set[Entry]]] = {}
+        # All entries of a key, oldest first, and the further units of those that take more than one. A running
+        # sum would stay wrong after a signal handler had interrupted its update.
+        self._by_key: dict[str, tuple[dict[Entry, None], dict[Entry, int]]] = {}
 
     def add(self, entry: Entry) -> list[Rival]:
         """List a new lease. If it does not fit, return its rivals, newest first: it then needs a Wait."""
-        entries, exclusive = self._by_key.get(entry.key) or ({}, set())
-        fits = not exclusive and len(entries) < entry.capacity
+        entries, further_units = self._by_key.get(entry.key) or ({}, {})
+        fits = entry.size.fits_beside(len(entries) + sum(further_units.values()))
         others = [] if fits else list(entries)
 
         entry.is_listed = True
         entries[entry] = None
-        if entry.capacity == 1:
-            exclusive.add(entry)
+        if (units := entry.size.units) > 1:
+            further_units[entry] = units - 1
         # This comes last, because a signal handler may have removed the key's other entries meanwhile.
-        self._by_key[entry.key] = entries, exclusive
+        self._by_key[entry.key] = entries, further_units
 
         rivals = []
         for other in reversed(others):
@@ -110,8 +113,8 @@ class Holdings:
         """
         entry.is_listed = False
         if listed := self._by_key.get(entry.key):
-            entries, exclusive = listed
-            exclusive.discard(entry)
+            entries, further_units = listed
+            further_units.pop(entry, None)
             entries.pop(entry, None)
             if not entries:
                 self._by_key.pop(entry.key, None)
