@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -195,9 +196,10 @@ func testLossCancelsTheStatement(t *testing.T, e example) {
 	must(t, r.checkCommits(1))
 }
 
-// testGoStartPage adds the lines that the page teaches to the unfenced control of the hang-ups.
-func testGoStartPage(t *testing.T, e example) {
-	taught := blocks(t, "start/go.md", "go", "ctx = ")[0]
+// testHangUpAdvice adds the lines that the overload guide teaches to the unfenced control of the hang-ups.
+func testHangUpAdvice(t *testing.T, e example) {
+	taught := regexp.MustCompile(`(?s)ctx = lease.*defer cancel\(\)`).FindString(blocks(t, "guides/overload.md", "go", "lock := ")[0])
+	taught = change(t, taught, "8*time.Second", "time.Minute")
 	e = e.edited(t, goWithoutTransact(taught+"\n"+goUnfenced)...)
 	must(t, hangUpDuringTheCommit(startFaultRun(t, e)))
 }

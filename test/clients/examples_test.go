@@ -23,7 +23,7 @@ func TestTheGoExample(t *testing.T) {
 	testFaults(t, e)
 	t.Run("cancellation", func(t *testing.T) { testLossCancelsTheStatement(t, e) })
 	t.Run("quarantine", func(t *testing.T) { testStartDuringAQuarantine(t, e) })
-	t.Run("start page", func(t *testing.T) { testGoStartPage(t, e) })
+	t.Run("advice for a hang-up", func(t *testing.T) { testHangUpAdvice(t, e) })
 }
 
 func testStartDuringAQuarantine(t *testing.T, e example) {

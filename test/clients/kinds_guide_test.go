@@ -45,7 +45,6 @@ func main() {
 		check(err)
 		if !ran { fmt.Println("skipped") }
 	}
-	check(lead(ctx, client, probe("feed", client.Mutex("feed"))))
 }`
 
 const kindsInPython = `import pawlock
@@ -63,7 +62,6 @@ for id in 1, 2:
     transfer(client, 2, 1, probe("account", client.mutex(f"account/{id}")))
 for _ in range(2):
     send_report(client, lambda _: print("report")) or print("skipped")
-lead(client, probe("feed", client.mutex("feed")))
 client.close()`
 
 const kindsInNode = `import { LockHeldError, MemoryClient } from "pawlock";
@@ -79,12 +77,11 @@ await readCatalog(client, under(readCatalog, probe("writer", client.writeLock("c
 await rebuildCatalog(client, probe("reader", client.readLock("catalog")));
 for (const id of [1, 2]) await transfer(client, 2, 1, probe("account", client.mutex("account/" + id)));
 for (const _ of [1, 2]) await sendReport(client, () => console.log("report")) || console.log("skipped");
-await lead(client, probe("feed", client.mutex("feed")));
 await client.close();`
 
 func TestTheSamplesOfEachKindOfLock(t *testing.T) {
 	t.Parallel()
-	const want = "invoice busy\npermit free\npermit busy\nwriter busy\nreader busy\naccount busy\naccount busy\nreport\nskipped\nfeed busy\n"
+	const want = "invoice busy\npermit free\npermit busy\nwriter busy\nreader busy\naccount busy\naccount busy\nreport\nskipped\n"
 	for lang, tt := range map[string]struct {
 		program string
 		command func(*testing.T, string) *exec.Cmd

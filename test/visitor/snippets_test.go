@@ -62,7 +62,6 @@ func TestTheCodeInTheDocumentsIsTested(t *testing.T) {
 // Other tests run the examples. A guide shows only some of their lines.
 func TestTheGuidesQuoteTheirExamples(t *testing.T) {
 	for _, c := range []struct{ page, lang, example string }{
-		{"leader.md", "go", "leader/main.go"},
 		{"cron.md", "ini", "nightly/nightly.service"},
 		{"cron.md", "systemd", "nightly/nightly.timer"},
 		{"cron.md", "yaml", "nightly/manifests.yaml"},

@@ -28,7 +28,7 @@ func TestTheTranscriptsShowRealOutput(t *testing.T) {
 		t.Fatal(err)
 	}
 	transcripts := make(map[string][]block)
-	for page := range strings.FieldsSeq(`guides/troubleshooting.md guides/commands.md guides/cron.md guides/kinds.md
+	for page := range strings.FieldsSeq(`guides/troubleshooting.md guides/commands.md guides/cron.md
 		reference/signals.md reference/configuration.md reference/doctor.md guides/redis-production.md stores/postgresql.md`) {
 		for _, b := range blocks(read(t, "../..", "docs/"+page)) {
 			if b.lang == "console" {
@@ -59,9 +59,6 @@ func TestTheTranscriptsShowRealOutput(t *testing.T) {
 				in.t.Errorf("got %q, want a deploy with another token than %s", got, old)
 			}
 		},
-		"a deploy that starts a server": func(in *incident) { // the server lives as long as the test's files
-			in.script("deploy.sh", "while [ -e deploy.sh ]; do sleep 0.2; done >/dev/null 2>&1 &")
-		},
 		"a server that stays": func(in *incident) {
 			in.script("deploy.sh", "tail -f /dev/null >/dev/null 2>&1 & echo $! >server.pid")
 			in.t.Cleanup(func() { _ = exec.Command("sh", "-c", `kill "$(cat "$0"/server.pid)"`, in.home).Run() })
@@ -69,14 +66,10 @@ func TestTheTranscriptsShowRealOutput(t *testing.T) {
 		"a flush during a deploy": func(in *incident) {
 			in.script("deploy.sh", `redis-cli -u "$PAWL_URL" FLUSHALL >/dev/null; exec sleep 120`)
 		},
-		"an hourly report": func(*incident) {},
 		"PostgreSQL without fsync": func(in *incident) {
 			testserver.Require(in.t, "postgres", "psql")
 			in.url = "postgres://postgres@" + testserver.StartPostgres(in.t).Addr + "/postgres"
 			in.enter(`pawl sql --dialect postgres | psql "$PAWL_URL"`) // StartPostgres has turned fsync off
-		},
-		"a deleted key": func(in *incident) {
-			in.script("import.sh", `redis-cli -u "$PAWL_URL" FLUSHALL >/dev/null; exec sleep 120`)
 		},
 	} {
 		mark := "<!-- incident: " + name + " -->"
