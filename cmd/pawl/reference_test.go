@@ -43,7 +43,7 @@ func reference(root *cobra.Command) string {
 	var b strings.Builder
 	b.WriteString("# The command line\n\n" +
 		"Every URL, exit code, command and flag of `pawl`. `pawl COMMAND --help` adds examples and details.\n" +
-		"The [guides](../README.md#guides) show it in scripts, cron, systemd, Kubernetes and CI.\n\n" +
+		"The [guides](../README.md#build) show it in scripts, cron, systemd, Kubernetes and CI.\n\n" +
 		"<!-- Written by: go test ./cmd/pawl -run TestReference -update -->\n")
 
 	b.WriteString("\n## Stores\n\nSelect the store with `--url`, in `PAWL_URL`, or in a [configuration file](configuration.md).\n" +
