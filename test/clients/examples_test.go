@@ -81,7 +81,11 @@ func TestTheNestJSExample(t *testing.T) {
 	t.Run("edited", func(t *testing.T) { // Both tests use one copy, because each copy is compiled.
 		e := e.edited(t, append(nestJSMistakes(t, e), "HOLD_MS = 60_000", "HOLD_MS = Number(process.env.HOLD_MS ?? 60_000)")...)
 		t.Run("mistakes", func(t *testing.T) { testMistakes(t, e, "intercepted") })
-		t.Run("hasty interceptor", func(t *testing.T) { wantResponse(t, e.deploy(t).start().post("/counters/1/hasty"), "500") })
+		t.Run("bugs", func(t *testing.T) {
+			s := e.deploy(t).start()
+			wantResponse(t, s.post("/counters/1/hasty"), "500")
+			wantResponse(t, s.post("/counters/2/nested"), "500 DeadlockError")
+		})
 		t.Run("hung job", func(t *testing.T) { testHungJob(t, e, "HOLD_MS=1000") })
 	})
 }
@@ -104,12 +108,14 @@ func nestJSMistakes(t *testing.T, e example) []string {
 	handler := e.excerpt(t, "  @Post(", "\n\n")
 	unlocked := change(t, handler, begin, "this.db.transaction(")
 	unfenced := change(t, handler, begin, "this.locks.mutex(`counter/${id}`).run(() => this.db.transaction(", "\n    });", "\n    }));")
+	nested := change(t, handler, "const counter =", "await this.locks.mutex(`counter/${id}`, { waitMs: 1000 }).acquire();\nconst counter =")
 	route := func(name, code string) string { return change(t, code, "increment", name) + "\n" }
 	return []string{
 		"@Controller()", `import { UseInterceptors } from "@nestjs/common";` + "\n" + interceptor + hasty + "@Controller()",
 		last, route("unlocked", unlocked) + route("unfenced", unfenced) +
-			"@UseInterceptors(LockInterceptor)" + route("intercepted", unlocked) + "@UseInterceptors(HastyInterceptor)" + route("hasty", unlocked) + last,
-		"REPORT_SECONDS * 1000 / 2", "REPORT_SECONDS * 1000",
+			"@UseInterceptors(LockInterceptor)" + route("intercepted", unlocked) + "@UseInterceptors(HastyInterceptor)" + route("hasty", unlocked) +
+			route("nested", nested) + last,
+		"{ due, maxHoldMs", "{ maxHoldMs",
 	}
 }
 

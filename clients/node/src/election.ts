@@ -1,11 +1,11 @@
+import type { Session } from "./acquire/spec.js";
 import { UnavailableError } from "./errors.js";
-import type { Keeper } from "./hold/keeper.js";
 import type { RenewedLease } from "./hold/lease.js";
 import type { Lease, Lock } from "./types.js";
 
 /** Campaigns for lock, and calls work each time it wins. Returns once work finishes without losing the lock. */
 export async function lead<T>(
-  keeper: Keeper, lock: Lock, work: (lease: Lease) => T | PromiseLike<T>, signal?: AbortSignal,
+  { keeper, server }: Session, lock: Lock, work: (lease: Lease) => T | PromiseLike<T>, signal?: AbortSignal,
 ): Promise<T> {
   for (;;) {
     let won: RenewedLease | undefined;
@@ -19,7 +19,9 @@ export async function lead<T>(
       const isOwnFailure = won ? won.lossError() !== undefined : error instanceof UnavailableError;
       if (signal?.aborted || !isOwnFailure) throw error;
       if (keeper.closing) continue; // The next campaign rejects instead of retrying.
-      process.emitWarning(`${(error as Error).message}. The candidate will retry`, "PawlWarning");
+
+      if (won) process.emitWarning(`${(error as Error).message}. The candidate will retry`, "PawlWarning");
+      else server.outageLog.warnOfWait(error as Error); // No caller gets this error, although the address may be wrong.
     }
   }
 }

@@ -87,7 +87,7 @@ test("election: the leader campaigns again after a loss, and resigns after an er
 
 test("election: a candidate warns of an outage, and does not lead", async (t) => {
   const { client, counts, run } = setUp(t, new Client(DOWN, { retryMs: 0 }));
-  process.on("warning", ({ message }) => message.includes("will retry") && message.includes("scheduler") && client.close());
+  process.on("warning", ({ message }) => message.includes("still waiting") && message.includes("scheduler") && client.close());
   await assert.rejects(run(ELECTION), /closed/);
   assert.equal(counts.runs, 0);
 });

@@ -57,7 +57,9 @@ assert.equal(lost.key, "seat/2");
 
 const deadlock = await failure(lock.run(async () => await client.mutex("seat/2").acquire()));
 assert.ok(deadlock instanceof DeadlockError);
-assert.equal(deadlock.key, "seat/2");
+assert.equal(deadlock instanceof LockHeldError, false); // A retry loop would repeat it for ever.
+assert.deepEqual([deadlock.name, deadlock.key, deadlock.holder.label], ["DeadlockError", "seat/2", "ann"]);
+await lock.run(async () => await assert.rejects(async () => await lock.acquire(), LockHeldError)); // A try is only busy.
 
 const handle = await (await lock.acquire()).detach();
 await (await client.resume(handle)).release();

@@ -6,20 +6,28 @@ import { test } from "node:test";
 import { Contact, decode, mayHaveArrived, MemoryStore, storeName } from "./internals.mjs";
 import { stage, times } from "./stage.mjs";
 
-test("a crowd warns once in each outage, after five seconds, and keeps waiting", async (t) => {
+/** Returns the warnings without their errors. */
+const linesOf = (s) => s.warnings.map((text) => text.replace(s.url, "STORE").replace(/: .*/, ""));
+
+test("a crowd warns after five seconds of each outage, then once a minute, and keeps waiting", async (t) => {
   const s = stage(t);
   for (let outage = 0; outage < 2; outage++) {
     s.status = 503;
     const calls = times(6, (i) => s.client.mutex(`k${i % 3}`).acquire());
     await s.pass(4999);
-    assert.equal(s.warnings.length, outage);
+    assert.deepEqual(s.warnings, []);
     await s.pass(1001);
-    assert.ok(s.warnings[outage].startsWith(`still waiting for ${s.url}: acquire "k`));
-    await s.pass(60_000);
+    assert.ok(s.warnings[0].startsWith(`still waiting for ${s.url}: acquire "k`));
+    await s.pass(58_000);
+    assert.equal(s.warnings.length, 1);
+    await s.pass(4000);
     s.status = 200;
     await s.pass(1000);
     await Promise.all(calls);
-    assert.equal(s.warnings.length, outage + 1);
+    assert.deepEqual(linesOf(s), ["still waiting for STORE", "still waiting for STORE", "STORE grants locks again"]);
+
+    await s.pass(60_000);
+    s.warnings.length = 0;
   }
 });
 
@@ -80,15 +88,107 @@ test("quick restarts of the server during a long wait cause no warning", async (
   assert.deepEqual(s.warnings, []);
 });
 
-test("a call that gives up does not warn", async (t) => {
+test("calls that give up after five seconds warn once", async (t) => {
   const s = stage(t);
   s.status = 503;
   const calls = [0, 5000].map((waitMs) => s.outcome(s.client.mutex("k").acquire({ waitMs })));
   await s.pass(10_000);
-  assert.deepEqual([await Promise.all(calls), s.warnings], [times(2, () => ["UnavailableError", 5000]), []]);
+  assert.deepEqual(await Promise.all(calls), times(2, () => ["UnavailableError", 5000]));
+  assert.deepEqual(linesOf(s), ["STORE grants no locks"]);
+  assert.match(s.warnings[0], /: acquire "k" at .*status 503/);
 });
 
-test("a waiter warns once, although other keys get responses", async (t) => {
+test("calls that report a wrong address themselves do not warn", async (t) => {
+  const s = stage(t);
+  s.status = "refused";
+  for (let call = 0; call < 3; call++) {
+    const outcome = s.outcome(s.client.mutex("k").acquire({ waitMs: 0 }));
+    await s.pass(6000);
+    assert.equal((await outcome)[0], "UnavailableError");
+  }
+  assert.deepEqual(s.warnings, []);
+});
+
+test("an election on a wrong address warns once, and says when that is over", async (t) => {
+  const s = stage(t);
+  s.status = "refused";
+  const elected = s.client.election("k").run(() => {});
+  await s.pass(4999);
+  assert.deepEqual(s.warnings, []);
+  await s.pass(50_000);
+  assert.deepEqual(linesOf(s), ["still waiting for STORE"]);
+
+  s.status = 200;
+  await s.pass(1000);
+  await elected;
+  assert.deepEqual(linesOf(s), ["still waiting for STORE", "STORE grants locks again"]);
+});
+
+/** Sends a try every second, which gets status. */
+async function tryFor(s, seconds, status) {
+  s.status = status;
+  for (let second = 0; second < seconds; second++) {
+    void s.outcome(s.client.mutex("k").run(() => {}, { waitMs: 0 }));
+    await s.pass(1000);
+  }
+}
+
+for (const [name, phases, want] of [
+  ["short tries that fail for less than five seconds do not warn", [[5, 503], [1, 200], [5, 503], [1, 423], [5, 503]], []],
+  ["short tries that fail for five seconds together warn", [[6, 503]], ["STORE grants no locks"]],
+  ["a held lock ends an outage too", [[6, 503], [2, 423]], ["STORE grants no locks", "STORE grants locks again"]],
+  ["a store that flaps gets one warning a minute", times(8, (i) => [8, i % 2 ? 200 : 503]), ["STORE grants no locks", "STORE grants locks again"]],
+  ["an outage soon after another is heard when the minute is over", [[6, 503], [1, 200], [60, 503]],
+    ["STORE grants no locks", "STORE grants locks again", "STORE grants no locks"]],
+]) {
+  test(name, async (t) => {
+    const s = stage(t, { retryMs: 0 });
+    for (const [seconds, status] of phases) await tryFor(s, seconds, status);
+    assert.deepEqual(linesOf(s), want);
+  });
+}
+
+test("a waiter does not warn of a pause that ends early", async (t) => {
+  const s = stage(t);
+  s.serve = (r) => (s.now < 2000 ? r.answer(503, { error: "Redis is in quarantine", paused_ms: 30_000 }) : r.answer(200));
+  const outcome = s.outcome(s.client.mutex("k").acquire());
+  await s.pass(4000);
+  assert.deepEqual([(await outcome)[0], s.warnings], ["done", []]);
+});
+
+test("two failures that are an hour apart are no outage", async (t) => {
+  const s = stage(t, { retryMs: 0 });
+  await tryFor(s, 1, 503);
+  await s.pass(3_600_000);
+  await tryFor(s, 1, 503);
+  assert.deepEqual(s.warnings, []);
+});
+
+test("a waiter whose outage begins soon after another warns when the minute is over", async (t) => {
+  const s = stage(t, { retryMs: 0 });
+  await tryFor(s, 6, 503);
+  await tryFor(s, 1, 200);
+  s.status = 503;
+  s.client.mutex("k").acquire();
+  await s.pass(50_000);
+  assert.equal(s.warnings.length, 2);
+  await s.pass(10_000);
+  assert.deepEqual(linesOf(s).slice(2), ["still waiting for STORE"]);
+});
+
+for (const [paused_ms, want] of [[4999, []], [5000, ["STORE grants no locks"]]]) {
+  test(`a pause with ${paused_ms} ms left causes ${want.length} warnings, and a renewal does not end it`, async (t) => {
+    const s = stage(t);
+    const [lease] = await s.hold(1);
+    s.serve = (r) => (r.op === "acquire" ? r.answer(503, { error: "Redis is in quarantine", paused_ms }) : r.answer(200));
+    await assert.rejects(s.client.mutex("k").acquire({ waitMs: 0 }), { name: "UnavailableError" });
+    await lease.renew();
+    await lease.release();
+    assert.deepEqual(linesOf(s), want);
+  });
+}
+
+test("a waiter warns once, although other keys get responses, and only its own key ends that outage", async (t) => {
   const s = stage(t);
   for (const key of ["down", "up"]) s.client.mutex(key).acquire();
   for (let second = 0; second < 20; second++) {
@@ -96,7 +196,11 @@ test("a waiter warns once, although other keys get responses", async (t) => {
     for (const r of s.open) r.answer(r.key === "down" ? 503 : 423);
     await s.pass();
   }
-  assert.equal(s.warnings.length, 1);
+  assert.deepEqual(linesOf(s), ["still waiting for STORE"]);
+
+  await s.pass(1000);
+  await s.answer(423);
+  assert.deepEqual(linesOf(s), ["still waiting for STORE", "STORE grants locks again"]);
 });
 
 test("the name of a store has no part of a password", () => {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
-import { DeadlockError, MemoryClient, UnavailableError } from "pawlock";
+import { LockHeldError, MemoryClient, UnavailableError } from "pawlock";
 
 import { Line, MemoryStore } from "./internals.mjs";
 
@@ -40,10 +40,10 @@ for (const [name, inner] of [
   ["a read lock", read],
   ["a multi", (client) => client.multi([client.mutex("a"), client.readLock("k")]).run(nothing)],
 ]) {
-  test(`${name} that is nested behind a writer rejects with DeadlockError`, { timeout: 120_000 }, async () => {
+  test(`${name} that is nested behind a writer rejects with LockHeldError`, { timeout: 120_000 }, async () => {
     await behindAWriter(async (client, lease) => {
       const error = await (async () => await inner(client))().catch((reason) => reason);
-      assert.ok(error instanceof DeadlockError, String(error));
+      assert.ok(error instanceof LockHeldError, String(error));
       assert.match(error.message, /"k": a writer waits/);
       assert.equal(error.holder.token, lease.token);
     });

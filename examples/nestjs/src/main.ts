@@ -6,7 +6,7 @@ import { Cron, ScheduleModule } from "@nestjs/schedule";
 import { TypeOrmModule } from "@nestjs/typeorm";
 import type { Response } from "express";
 import { Redis } from "ioredis";
-import { Client, fenceTable, LockHeldError, PawlError, prometheusObserver } from "pawlock";
+import { Client, DeadlockError, fenceTable, LockHeldError, PawlError, prometheusObserver } from "pawlock";
 import * as promClient from "prom-client";
 import { Column, DataSource, Entity, PrimaryColumn, PrimaryGeneratedColumn } from "typeorm";
 
@@ -56,12 +56,14 @@ class AppController {
 class Reports {
   constructor(private readonly locks: Client, private readonly db: DataSource) {}
 
-  // Every worker calls this. With half of its short interval, even a start that is seconds late blocks no run.
+  // Every worker calls this. Each run names its tick, so one that starts late does not block the next.
   // With waitForCompletion, the shutdown waits for a report in progress.
   @Cron(`*/${REPORT_SECONDS} * * * * *`, { waitForCompletion: true })
   async write(): Promise<void> {
+    const everyMs = REPORT_SECONDS * 1000;
+    const due = new Date(Math.floor(Date.now() / everyMs) * everyMs); // @Cron does not pass the tick, so round the clock down.
     let started = false;
-    await this.locks.once("report", REPORT_SECONDS * 1000 / 2, { maxHoldMs: REPORT_MAX_HOLD_MS }).run(async (lease) => {
+    await this.locks.once("report", everyMs, { due, maxHoldMs: REPORT_MAX_HOLD_MS }).run(async (lease) => {
       started = true;
       const counters = await this.db.manager.count(Counter);
       lease.check();
@@ -75,8 +77,9 @@ class Reports {
 @Catch(PawlError)
 class LockErrorFilter implements ExceptionFilter {
   catch(error: PawlError, host: ArgumentsHost): void {
-    const status = error instanceof LockHeldError ? 409 : 503;
-    if (status === 503) Logger.error(error.message);
+    let status = error instanceof LockHeldError ? 409 : 503;
+    if (error instanceof DeadlockError) status = 500; // a bug in this service, which no retry mends
+    if (status !== 409) Logger.error(error.message);
     host.switchToHttp().getResponse<Response>().status(status).json({ error: error.name });
   }
 }

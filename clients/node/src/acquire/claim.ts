@@ -228,7 +228,7 @@ export class Claim {
       this.#attempts.beginning(this.#now());
       try {
         const granted = await this.#attemptInTurn(signal);
-        outage.end();
+        this.#noteAnswer(outage);
         return granted;
       } catch (error) {
         signal.throwIfAborted(); // Its reason may be another lock's error, which must not be mistaken for the store's response.
@@ -249,19 +249,27 @@ export class Claim {
     const { beganAt, lastWaitMs } = this.#attempts;
     const { reached } = this.session.server.contact;
     if (error instanceof UnavailableError) outage.noteFailure(error.message, () => this.#now() - beganAt, reached);
-    if (error instanceof LockHeldError) { // The store has responded, so any outage is over.
-      outage.end();
-      this.#warning = undefined;
+    if (error instanceof LockHeldError) {
+      this.#noteAnswer(outage);
       this.#attempts.giveBack(this.session.server.contact.pausedMs(this.#now()));
     }
 
     const now = this.#now();
     const retry = this.#attempts.after(responseOf(error), now, reached, outage.failures());
-    if (retry?.isOutage) {
-      this.#warning ??= new OutageWarning(this.session.server);
-      this.#warning.noteFailure(error, beganAt, lastWaitMs, now);
+    if (error instanceof UnavailableError) {
+      this.#warning ??= new OutageWarning(this.session.server, this.fields.key);
+      this.#warning.noteFailure(beganAt, lastWaitMs, now);
+      if (!retry) this.#warning.noteGivingUp(error);
+      else if (retry.isOutage) this.#warning.noteWait(error);
     }
     return retry;
+  }
+
+  /** The store has responded, so any outage is over. */
+  #noteAnswer(outage: Outage): void {
+    outage.end();
+    this.#warning = undefined;
+    this.session.server.outageLog.noteAnswer(this.fields.key);
   }
 
   /**

@@ -87,14 +87,18 @@ class Resumption {
   /** A pause of Redis refuses the resume lock like any new lock, although the lock itself may have survived. */
   async #outwaitPause(): Promise<RenewedLease | WithheldGrant> {
     const elapsed = stopwatch();
-    const warning = new OutageWarning(this.session.server);
+    const warning = new OutageWarning(this.session.server, this.key);
     for (;;) {
       const began = elapsed();
       const outcome = await retry(() => this.#attemptInTurn());
-      if (!(outcome instanceof UnavailableError)) return outcome;
+      if (!(outcome instanceof UnavailableError)) {
+        this.session.server.outageLog.noteAnswer(this.key);
+        return outcome;
+      }
       if (elapsed() >= LONGEST_PAUSE) throw outcome;
 
-      warning.noteFailure(outcome, began, 0, elapsed());
+      warning.noteFailure(began, 0, elapsed());
+      warning.noteWait(outcome);
       await this.#resumeLock.renewLockIfFree({ handle: this.handle }, this.#ended);
       await sleep(Math.min(this.#parsed.ttlMs / 6, PAUSE_POLL), { signal: this.#ended });
     }

@@ -3,7 +3,7 @@
 // AsyncLocalStorage can't distinguish a call that the work awaits from one that it has only started. V8's stack trace can,
 // because it lists the async functions that await the running one. Each `run` therefore awaits its work in its own wrapper
 // function. The wrapper has a unique name only during a check, because error trackers group errors by function name.
-import { DeadlockError, withHolder, withKey } from "../errors.js";
+import { DeadlockError, LockHeldError, withHolder, withKey } from "../errors.js";
 import { fitsBeside, type Size, unitsOf } from "../rules/size.js";
 import { callSites } from "../runtime/stack.js";
 import { nextTurn } from "../runtime/timers.js";
@@ -58,17 +58,21 @@ export async function refuseDeadlock(
   if (fitsBeside(taken, size)) return enclosing[0]?.holder;
 
   for (const signal of signals) signal.throwIfAborted();
-  throw deadlock(key, "an enclosing run holds the lock", enclosing[0]?.holder);
+  const error = new DeadlockError(selfWaitMessage(key, "an enclosing run holds the lock"));
+  throw withHolder(withKey(error, key), enclosing[0]?.holder);
 }
 
-/** Returns the error of a nested read lock whose try has failed. Only a writer in the queue keeps out a reader. */
+/**
+ * Returns the error of a nested read lock whose try has failed. Only a writer in the queue keeps out a reader. It is no
+ * DeadlockError, because a retry of the enclosing run can succeed.
+ */
 export function nestedReadError(key: string, enclosing: Holder): Error {
-  return deadlock(key, "a writer waits for the read lock of an enclosing run", enclosing);
+  const error = new LockHeldError(selfWaitMessage(key, "a writer waits for the read lock of an enclosing run"));
+  return withHolder(withKey(error, key), enclosing);
 }
 
-function deadlock(key: string, why: string, holder?: Holder): Error {
-  const message = `acquire ${JSON.stringify(key)}: ${why}, so this call would wait for itself. Use that run's lease instead`;
-  return withHolder(withKey(new DeadlockError(message), key), holder);
+function selfWaitMessage(key: string, why: string): string {
+  return `acquire ${JSON.stringify(key)}: ${why}, so this call would wait for itself. Use that run's lease instead`;
 }
 
 /** Returns those of the candidates whose run awaits the caller. */

@@ -8,6 +8,7 @@ import { Contact, type StoreWatch } from "../store/contact.js";
 import { GoneError, unavailable } from "../store/protocol.js";
 import type { Answers, Operations, Requests, StoredHolder, Store, Traits } from "../store/store.js";
 import type { Queue, Queues, Turn } from "../store/turns.js";
+import { OutageLog } from "./outage-log.js";
 
 export const LOOKUP_TIMEOUT = 12_000; // The server gives its store ten seconds.
 const MEASURED = ["acquire", "renew", "release"];
@@ -21,8 +22,7 @@ export class Server {
   readonly contact: Contact;
   /** Identifies the store: clients of the same server have the same value. */
   readonly storeIdentity: unknown;
-  /** The store's name for messages, without its password. */
-  readonly storeName: string;
+  readonly outageLog: OutageLog;
   readonly queues: Queues;
   #store?: Store; // undefined once the client has disconnected
 
@@ -32,7 +32,7 @@ export class Server {
     this.queues = store.queues;
     this.traits = store.traits;
     this.storeIdentity = store.identity;
-    this.storeName = store.storeName;
+    this.outageLog = new OutageLog(store.storeName);
     this.private = store.private;
     this.isChildProcess = store.isChildProcess ?? false;
     this.contact = new Contact(renewNow, watch);

@@ -4,7 +4,6 @@ import { now } from "../runtime/timers.js";
 /** What one client has learnt from its requests, and how the store reports to that client. */
 export class Contact {
   #reached = false;
-  #hasWarned = false;
   #hasBlocks = true;
   readonly #lastPause = new LastPause();
 
@@ -18,12 +17,6 @@ export class Contact {
 
   noteReached(): void {
     this.#reached = true;
-  }
-
-  /** Records that the store has served a request, which ends any outage. */
-  noteServed(): void {
-    this.#reached = true;
-    this.#hasWarned = false;
   }
 
   /** Whether the store may reserve the blocks of tokens that hand-overs need. */
@@ -49,13 +42,6 @@ export class Contact {
   pausedMs(elapsedMs: number): number {
     const time = now();
     return this.#lastPause.owed(time - elapsedMs, time);
-  }
-
-  /** Emits the warning, unless another waiter has warned of the same outage. */
-  warnOfOutage(message: string): void {
-    if (this.#hasWarned) return;
-    this.#hasWarned = true;
-    process.emitWarning(message, "PawlWarning");
   }
 }
 

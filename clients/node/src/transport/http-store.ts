@@ -82,8 +82,8 @@ export class HttpStore implements Store {
       throw unavailable(`${what}: ${message || code}. ${this.advice}`, mayHaveArrived, { cause });
     });
 
-    if (STORE_STATUSES.includes(status)) contact.noteServed();
-    else if (!this.private || text.includes('"starting":true')) contact.noteReached();
+    const isFromStore = STORE_STATUSES.includes(status) || text.includes('"starting":true');
+    if (isFromStore || !this.private) contact.noteReached();
     if (op === "acquire") notePause(contact, text);
     return decode(op, what, status, text, this.private) as Responses[Op];
   }
