@@ -28,6 +28,7 @@ lock.acquire().release()`
 			s.proceed()
 			s.await("still waiting for redis://" + redis.Addr)
 			outage.end(redis)
+			s.await("redis://" + redis.Addr + " grants locks again")
 			s.succeeds()
 			if out := s.out.String(); strings.Count(out, "still waiting") != 1 || strings.Contains(out, "sesame") {
 				t.Errorf("got %s, want one warning without the password", out)

@@ -7,5 +7,5 @@
 - withheld: a grant that waits for the client's earlier holders of its key
 - rounds: how a multi waits for several keys
 - resume: takes over a detached lease
-- outage: warns a waiter whose store is down
+- outage: logs that acquires keep failing
 """

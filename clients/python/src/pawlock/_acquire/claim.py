@@ -30,6 +30,7 @@ from .._requests.server import HAND_OVER, SINGLE_USE
 from .._requests.turns import Abort, KeyTurn, Turn, at_once, long_waits
 from .._rules.attempts import IMMEDIATELY, Attempts, Limits, Response, Retry
 from .._rules.holdings import Caller, Entry
+from .._rules.outage import Sequel
 from .._rules.streak import hope, wants_block
 from .._rules.term import usable
 from .._runtime import clock, ctrl_c, native, workers
@@ -505,16 +506,26 @@ class Claim:
             # changes only now, so that a withdrawal before this point ends the late grant.
             self._id = os.urandom(16).hex()
 
+        if isinstance(error, UnavailableError):
+            self._note_failure(error, retry)
         if retry is None:
             try:
                 raise error
             finally:
                 del error  # Its traceback has this frame. The cycle would keep the caller's variables alive.
 
-        if retry.is_outage:
-            self._warning = self._warning or OutageWarning(self._server)
-            self._warning.note_failure(error, self._attempts.sent_at, self._attempts.last_wait or 0)
         self.abort.wait(min(retry.backoff * random.uniform(0.5, 1), retry.limit))
+
+    def _note_failure(self, error: UnavailableError, retry: Retry | None) -> None:
+        sequel: Sequel = "retries"
+        if retry and retry.is_outage:
+            sequel = "waits"
+        elif retry is None and self._retries:  # Otherwise its multi continues with another claim.
+            sequel = "gives_up"
+
+        sent = max(self._attempts.sent_at, self._began)  # It may have failed before its first request.
+        self._warning = self._warning or OutageWarning(self._server, self._key)
+        self._warning.note_failure(error, sent, self._attempts.last_wait or 0, sequel)
 
     def _attempt_in_turn(self, urgent: bool) -> dict[str, Any]:
         """Send one request, within this process's limits on concurrent requests.

@@ -51,7 +51,7 @@ class Resumption:
 
         self._give_up = clock.now() + LONGEST_PAUSE
         self._poll = min(self._handle.ttl_ms / 1000 / 6, PAUSE_POLL)
-        self._warning = OutageWarning(server)
+        self._warning = OutageWarning(server, self._handle.key)
 
         self._guards_rows = guards_rows and self._handle.size.is_exclusive and not self._handle.once
         if self._guards_rows:
@@ -178,7 +178,7 @@ class Resumption:
         except UnavailableError as error:
             if not is_pause(error) or clock.now() >= self._give_up:
                 raise
-            self._warning.note_failure(error, began, 0)
+            self._warning.note_failure(error, began, 0, "waits")
             self._resume_lock.renew_lock_if_free(self._renew_lock, PAUSED_TIMEOUT)
             return None
 

@@ -1,7 +1,6 @@
 """Tells PrometheusObserver how the store responds. Other clients create none of these objects."""
 
 import contextvars
-import json
 import re
 from functools import partial
 from typing import Any, NamedTuple
@@ -15,11 +14,12 @@ MEASURED = ("acquire", "renew", "release")
 
 
 class Pause(NamedTuple):
-    """A pause of Redis that has delayed a request. All values are seconds."""
+    """A pause of Redis that has delayed a request. Times are seconds."""
 
     began_ago: float
     lasts: float  # as far as is known, from its beginning
     left: float  # at most; 0 if it is over
+    is_default: bool  # False if the application has asked for it, or the server does not say
 
 
 class StoreWatch:
@@ -38,17 +38,16 @@ class StoreWatch:
         """Record a request that got no response."""
         self._answered(op, clock.now() - sent, native, served=False)
 
-    def responded(self, op: str, sent: float, status: int, text: bytes, native: bool) -> None:
-        answer = _fields(text) if op == "acquire" else {}
+    def responded(
+        self, op: str, sent: float, status: int, answer: dict[str, Any], pause: Pause | None, native: bool
+    ) -> None:
         took = max(0, clock.now() - sent - answer.get("waited_ms", 0) / 1000)
         if status in (200, 410) or status >= 500:
             self._answered(op, took, native, served=status < 500)
         if status == 423:
             self._answered(op, None, native, served=True)  # It may have waited for the holder.
-        match answer:
-            case {"pause": {"began_ago_ms": int(ago), "lasts_ms": int(lasts)}}:
-                pause = Pause(ago / 1000, lasts / 1000, answer.get("paused_ms", 0) / 1000)
-                self._reporter.report(self._context, "paused", self._store, pause)
+        if pause and op == "acquire":
+            self._reporter.report(self._context, "paused", self._store, pause)
 
     def _answered(self, op: str, took: float | None, native: bool, served: bool) -> None:
         if op not in MEASURED:
@@ -58,10 +57,3 @@ class StoreWatch:
             self._background.add(report)
         else:
             report()
-
-
-def _fields(text: bytes) -> dict[str, Any]:
-    try:
-        return dict(json.loads(text))
-    except (TypeError, ValueError):  # a proxy's page
-        return {}

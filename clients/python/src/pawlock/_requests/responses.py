@@ -2,7 +2,7 @@
 
 import json
 import math
-from typing import Any, NamedTuple
+from typing import Any
 
 from .._errors import (
     NOT_DONE,
@@ -14,6 +14,7 @@ from .._errors import (
     UnavailableError,
     with_code,
 )
+from .._observe.store_watch import Pause
 from .._values import holder_of
 
 OK = 200
@@ -54,16 +55,22 @@ class OverdueError(LockHeldError):
     age = math.inf  # the seconds since it started
 
 
-def decode(op: str, what: str, status: int, text: bytes, private: bool) -> dict[str, Any]:
-    """Return the fields of a successful response, or raise its error. what describes the request."""
+def fields_of(text: bytes) -> dict[str, Any] | None:
+    """Return the JSON object in a response, or None if it is truncated, or is a proxy's page."""
     try:
         answer = json.loads(text)
     except ValueError:
-        if status in FROM_THE_STORE and text[:1] in (b"", b"{"):
-            raise UnavailableError(f"{what}: the response was truncated") from None
-        answer = None
+        return None
+    return answer if isinstance(answer, dict) else None
 
-    if not isinstance(answer, dict):
+
+def decode(
+    op: str, what: str, status: int, text: bytes, answer: dict[str, Any] | None, private: bool
+) -> dict[str, Any]:
+    """Return answer, the fields of text, after a success, or raise the error. what describes the request."""
+    if answer is None:
+        if status in FROM_THE_STORE and text[:1] in (b"", b"{"):
+            raise UnavailableError(f"{what}: the response was truncated")
         raise _failure(what, status, NOT_FROM_PAWL, {}, private)
     if status == OK and _missing_field(op, answer) is None:
         return answer
@@ -139,20 +146,10 @@ def _once_hint(answer: dict[str, Any]) -> str:
     return ""
 
 
-class Delay(NamedTuple):
-    """The time in which a pause of Redis has refused a request, in seconds."""
-
-    began_ago: float
-    lasts: float
-
-
-def default_pause(text: bytes) -> Delay | None:
-    """Return the pause that has delayed an acquire, unless the application has asked for it."""
-    if b'"pause_reason":' not in text:
-        return None
-    match json.loads(text):
-        case {"pause_reason": "explicit"}:
-            return None
-        case {"pause": {"began_ago_ms": int(ago), "lasts_ms": int(lasts)}}:
-            return Delay(ago / 1000, lasts / 1000)
+def pause_of(answer: dict[str, Any] | None) -> Pause | None:
+    """Return the pause of Redis that has delayed an acquire, or None."""
+    match answer:
+        case {"pause": {"began_ago_ms": int(ago), "lasts_ms": int(lasts)}, **others}:
+            is_default = others.get("pause_reason") not in (None, "explicit")
+            return Pause(ago / 1000, lasts / 1000, others.get("paused_ms", 0) / 1000, is_default)
     return None

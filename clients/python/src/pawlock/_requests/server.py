@@ -16,13 +16,14 @@ from .._errors import STOPPING, PawlError, UnavailableError, code_of, nothing_do
 from .._observe.store_watch import StoreWatch
 from .._rules.attempts import RETRY_FOR
 from .._rules.last_pause import LastPause
+from .._rules.outage import OutageWatch
 from .._runtime import clock, signals
 from .._transport.connection import Connection
 from .._transport.link import Exchange, Link, Response
 from .._transport.pool import Pool, pool_of
 from .._transport.private import PrivateServer
 from .._transport.shared import SharedServer
-from .responses import FROM_THE_STORE, decode, default_pause
+from .responses import FROM_THE_STORE, decode, fields_of, pause_of
 from .turns import Abort, Turn, at_once
 
 # Request headers. Each is sent with the value "true".
@@ -57,11 +58,11 @@ class Server:
         # True once a shared server accepts a connection, or a private server's store responds.
         self.reached = False
         self.last_pause = LastPause()
+        self.outages = OutageWatch()
         self.has_blocks = True  # False once a grant has lacked the tokens that hand-overs need.
 
         # The current outage. A response from the store resets these.
         self.failing_since = math.inf  # when the first acquire that failed was sent
-        self._warned_of_outage = False
         self._resend_until = math.inf  # when send_last stops resending
 
         self._callers = pool_of(place.route, native=False)
@@ -145,12 +146,6 @@ class Server:
     def note_failed_acquire(self, sent: float) -> None:
         self.failing_since = min(self.failing_since, sent)
 
-    def warn_of_outage(self, error: Exception) -> None:
-        """Log that waiters keep waiting for the store, but only once in each outage."""
-        if not self._warned_of_outage:
-            self._warned_of_outage = True
-            logging.getLogger("pawlock").warning("still waiting for %s: %s", self.store_name, error)
-
     def turn(self, op: str) -> Turn:
         """Return a place in the queue that limits how many requests for op are in flight."""
         return Turn((self.store, op), at_once())
@@ -194,7 +189,7 @@ class Server:
             failure.__cause__ = response
             return failure
         try:
-            return self._read(op, what, sent, *response)
+            return self._read(op, key, what, sent, *response)
         except PawlError as error:
             error.key = key
             return error
@@ -238,26 +233,31 @@ class Server:
                 raise nothing_done(message) from error
             raise UnavailableError(message) from error
 
-        return self._read(op, what, sent, status, text, native)
+        return self._read(op, key, what, sent, status, text, native)
 
     def _read(
-        self, op: str, what: str, sent: float, status: int, text: bytes, native: bool = False
+        self, op: str, key: str, what: str, sent: float, status: int, text: bytes, native: bool = False
     ) -> dict[str, Any]:
+        answer = fields_of(text)
+        pause = pause_of(answer)
         if self.watch:
-            self.watch.responded(op, sent, status, text, native)
+            self.watch.responded(op, sent, status, answer or {}, pause, native)
 
-        if pause := default_pause(text):
+        if pause and pause.is_default:
             began = clock.now() - pause.began_ago
             self.last_pause.note(began, began + pause.lasts)
 
         answered = status in FROM_THE_STORE
         if answered:
-            self._warned_of_outage = False
             self._resend_until = math.inf
         if answered or b'"starting":true' in text:
             self.reached = True
             self.failing_since = math.inf
-        return decode(op, what, status, text, self.private)
+
+        if answered and op == "acquire" and self.outages.answered(key, sent):
+            # This has the warning's level, so that no filter hides only the end.
+            logging.getLogger("pawlock").warning("%s grants locks again", self.store_name)
+        return decode(op, what, status, text, answer, self.private)
 
     def _exchange(
         self, connection: Connection, pool: Pool, request: bytes, timeout: float, abort: Abort | None

@@ -77,8 +77,8 @@ class Holdings:
     __slots__ = ("_by_key",)
 
     def __init__(self) -> None:
-        # All entries of a key, oldest first, and the further units of those that take more than one. A running
-        # sum would stay wrong after a signal handler had interrupted its update.
+        # All entries of a key, oldest first, and the further units of those that take more than one. A
+        # running sum would stay wrong after a signal handler had interrupted its update.
         self._by_key: dict[str, tuple[dict[Entry, None], dict[Entry, int]]] = {}
 
     def add(self, entry: Entry) -> list[Rival]:
