@@ -1,4 +1,4 @@
-"""A FastAPI service with a locked and fenced endpoint, and a scheduled job. See docs/guides/frameworks.md."""
+"""A FastAPI service with a locked and fenced endpoint, and a scheduled job. See examples/README.md."""
 
 import asyncio
 import logging

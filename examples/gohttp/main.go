@@ -1,4 +1,4 @@
-// Gohttp is a net/http service with a locked and fenced endpoint, and a scheduled job. See docs/guides/frameworks.md.
+// Gohttp is a net/http service with a locked and fenced endpoint, and a scheduled job. See examples/README.md.
 package main
 
 import (

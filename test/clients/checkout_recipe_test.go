@@ -75,7 +75,7 @@ func TestTheCheckoutRecipeSellsEachSeatOnce(t *testing.T) {
 
 	// Only the time limits are longer than the printed ones, so that a slow machine reaches none.
 	recipe := change(t, blocks(t, "guides/recipes.md", "js", "import { randomUUID }")[0],
-		"ttlMs: 5_000, maxHoldMs: 30_000", "ttlMs: 600_000, maxHoldMs: 600_000", "waitMs: 10_000", "waitMs: 600_000")
+		"maxHoldMs: 30_000", "ttlMs: 600_000, maxHoldMs: 600_000", "waitMs: 10_000", "waitMs: 600_000")
 	page, err := os.ReadFile("../../docs/guides/recipes.md")
 	must(t, err)
 	unfinished := regexp.MustCompile("SELECT DISTINCT payment[^`]*").Find(page)

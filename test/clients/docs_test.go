@@ -77,7 +77,7 @@ func TestTheStatementOfTheDocumentRefusesALateWrite(t *testing.T) {
 		token uint64
 		want  string
 	}{{late, "UPDATE 1"}, {next, "UPDATE 1"}, {next, "UPDATE 1"}, {late, "UPDATE 0"}} {
-		if got := psql(blocks(t, "guides/fencing-sql.md", "sql", "WITH newest")[0], "-v", fmt.Sprint("token=", c.token)); got != c.want {
+		if got := psql(blocks(t, "reference/transactions.md", "sql", "WITH newest")[0], "-v", fmt.Sprint("token=", c.token)); got != c.want {
 			t.Errorf("with the token %d: got %q, want %q", c.token, got, c.want)
 		}
 	}

@@ -60,13 +60,27 @@ async def decorated(id: int, session: Annotated[AsyncSession, Depends(committing
     counter.value += 1
 `
 	testMistakes(t, e.edited(t,
-		last, blocks(t, "guides/frameworks.md", "python", "from fastapi")[0]+decorated+`
+		last, lockedRoute(t)+decorated+`
 @app.post("/counters/{id}/unlocked")
 `+change(t, e.excerpt(t, "async def increment", "\n\n\n"), begin, "sessions.begin()", "def increment", "def unlocked")+`
 @app.post("/counters/{id}/unfenced")
 `+change(t, e.excerpt(t, "async def increment", "\n\n\n"), ".transaction(sessions)", ", sessions.begin()", "def increment", "def unfenced")+"\n"+last,
 		", due=tick", "",
 	), "add", "decorated")
+}
+
+// lockedRoute returns the guide's dependency, and a route of the example that uses it.
+func lockedRoute(t *testing.T) string {
+	api := blocks(t, "guides/python.md", "python", "# api.py")[0]
+	dependency := api[strings.Index(api, "async def locked_session"):strings.Index(api, "@app.post")]
+	return `from fastapi import Depends
+from sqlalchemy.ext.asyncio import AsyncSession
+` + change(t, dependency, "wallet/", "counter/") + `
+@app.post("/counters/{id}/add")
+async def add(id: int, session: LockedSession):
+    counter = await session.get_one(Counter, id)
+    counter.value += 1
+`
 }
 
 func TestTheNestJSExample(t *testing.T) {
@@ -101,7 +115,7 @@ func testHungJob(t *testing.T, e example, env ...string) {
 // nestJSMistakes returns the replacements that prepare e for testMistakes.
 func nestJSMistakes(t *testing.T, e example) []string {
 	const last, begin = `  @Get("metrics")`, "this.locks.mutex(`counter/${id}`).transaction(this.db, \"postgres\", "
-	interceptor := blocks(t, "guides/frameworks.md", "ts", "import type")[0]
+	interceptor := blocks(t, "reference/node.md", "ts", "import type")[0]
 	// run gets the Observable, and must refuse it.
 	hasty := change(t, interceptor[strings.Index(interceptor, "@Injectable"):], "LockInterceptor", "HastyInterceptor",
 		"return from(", "return (", "lastValueFrom(next.handle())", "next.handle()")

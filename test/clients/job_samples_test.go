@@ -42,7 +42,7 @@ func TestTheJobSamplesUnderFaults(t *testing.T) {
 // The worker has its task when Redis, which is also the broker, goes down.
 const celeryInAnOutage = `
 import os, time, celery.signals
-celery.signals.worker_ready.connect(lambda **_: update.delay(42), weak=False)
+celery.signals.worker_ready.connect(lambda **_: sync_feed.delay("news"), weak=False)
 
 @celery.signals.task_prerun.connect
 def wait_for_the_outage(**_):
@@ -59,8 +59,9 @@ func TestTheCeleryTaskSurvivesAnOutage(t *testing.T) {
 	requireModule(t, "celery")
 	requireModule(t, "redis")
 	redis, dir := testserver.StartRedis(t, testserver.RedisOptions{}), t.TempDir()
-	code := blocks(t, "reference/python.md", "python", "# tasks.py")[0]
-	save(t, dir, change(t, code, `Client("`+documented+`"`, `Client("`+documented+`", retry=0`, documented, "redis://"+redis.Addr)+celeryInAnOutage)
+	store := "redis://" + redis.Addr
+	save(t, dir, change(t, blocks(t, "guides/python.md", "python", "# locks.py")[0], "wait=5", "retry=0", documented, store))
+	save(t, dir, change(t, blocks(t, "guides/python.md", "python", "# tasks.py")[0], documented, store)+celeryInAnOutage)
 	cmd := python(t, debian, "-m", "celery", "-A", "tasks", "worker", "--concurrency=1", "--loglevel=info", "--without-mingle", "--without-gossip")
 	cmd.Dir = dir
 	worker := startScript(t, cmd)
@@ -80,8 +81,8 @@ func TestTheCeleryTaskSurvivesAnOutage(t *testing.T) {
 	time.Sleep(8 * time.Second) // By default, Celery gives up on the broker after 6 s.
 	redis.Start()
 	awaitTask("succeeded in")
-	if got := strings.Count(worker.out.String(), "updating"); got != 1 {
-		t.Errorf("got %d updates, want 1", got)
+	if got := strings.Count(worker.out.String(), "news starts"); got != 1 {
+		t.Errorf("got %d syncs, want 1", got)
 	}
 }
 

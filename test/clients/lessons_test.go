@@ -220,15 +220,6 @@ func TestTheHandlerOfTheNodeGuide(t *testing.T) {
 	server.succeeds()
 }
 
-// TestNodeFencesAPrismaTransaction runs the sample of the other page.
-func TestBothGuidesHaveTheSamePrismaSample(t *testing.T) {
-	t.Parallel()
-	got, want := blocks(t, "guides/node.md", "js", "function credit")[0], blocks(t, "guides/fencing-sql.md", "js", "function credit")[0]
-	if got != want {
-		t.Errorf("got:\n%swant:\n%s", got, want)
-	}
-}
-
 var bullMQVersion = flag.String("bullmq", "", "install this `version` of BullMQ, such as 6.9.14, and test the guide's worker")
 
 // No export finishes before three have started, so a worker that blocks Globex hangs.

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -34,6 +33,9 @@ func TestTheProgramsOfTheDocument(t *testing.T) {
 			samples = append(samples, blocks(t, "reference/"+page, lang, "import")...)
 		}
 		for _, code := range samples {
+			if strings.Contains(code, "@nestjs") { // TestTheNestJSExample runs it.
+				continue
+			}
 			t.Run(lang, func(t *testing.T) {
 				t.Parallel()
 				if lines := strings.Count(code, "\n"); lines > 12 {
@@ -170,23 +172,22 @@ func TestTheRecipeForCelery(t *testing.T) {
 			host, port, _ := net.SplitHostPort(testserver.SharedPostgres(t).Addr)
 			database := fmt.Sprintf("host=%s port=%s user=postgres", host, port)
 			gate := fmt.Sprintf("SELECT pg_advisory_lock(%d);", len(pool))
-			code := change(t, blocks(t, "reference/python.md", "python", "# tasks.py")[0], documented, "redis://"+redis.Addr, "wait=0", "wait=0, ttl=9",
-				`    print("updating", number)`, fmt.Sprintf(`    import psycopg2
+			code := change(t, blocks(t, "guides/python.md", "python", "# tasks.py")[0], documented, "redis://"+redis.Addr, "wait=0", "wait=0, ttl=9",
+				`    print(f"{name} is done")`, fmt.Sprintf(`    import psycopg2
     print("querying", flush=True)
     psycopg2.connect(%q).cursor().execute(%q)
 
 import celery.signals
-celery.signals.worker_ready.connect(lambda **_: update.delay(42), weak=False)`, database, gate))
+celery.signals.worker_ready.connect(lambda **_: sync_feed.delay("news"), weak=False)`, database, gate))
 			dir := t.TempDir()
-			if err := os.WriteFile(filepath.Join(dir, "tasks.py"), []byte(code), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			save(t, dir, code)
+			save(t, dir, change(t, blocks(t, "guides/python.md", "python", "# locks.py")[0], documented, "redis://"+redis.Addr))
 
 			gatekeeper := startScript(t, exec.CommandContext(t.Context(), "psql", database))
 			fmt.Fprintln(gatekeeper.input, gate)
 			gatekeeper.await("(1 row)")
 			url := start(t, "redis://"+redis.Addr).URL
-			rival, err := send(http.DefaultClient, url, "acquire", object{"key": "invoice/42", "ttl_ms": long})
+			rival, err := send(http.DefaultClient, url, "acquire", object{"key": "feed/news", "ttl_ms": long})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -198,7 +199,7 @@ celery.signals.worker_ready.connect(lambda **_: update.delay(42), weak=False)`, 
 				t.Fatal(err)
 			}
 			worker.await("querying")
-			awaitRenewal(t, redis, short, "invoice/42")
+			awaitRenewal(t, redis, short, "feed/news")
 			fmt.Fprintln(gatekeeper.input, `\q`)
 			worker.await("succeeded in")
 		})

@@ -15,7 +15,7 @@ import (
 
 func TestAlembicKeepsTheFenceTableWithTheSettingOfTheGuide(t *testing.T) {
 	t.Parallel()
-	setting := blocks(t, "guides/frameworks.md", "python", "def include_name")[0]
+	setting := blocks(t, "guides/python.md", "python", "def include_name")[0]
 	for _, tt := range []struct {
 		name, argument string
 		dropped        bool
@@ -44,7 +44,7 @@ func TestAlembicKeepsTheFenceTableWithTheSettingOfTheGuide(t *testing.T) {
 				"target_metadata = None", "from sqlalchemy import MetaData\ntarget_metadata = MetaData()\n"+setting,
 				"context.configure(connection=", "context.configure("+tt.argument+"connection=")
 			save(t, dir, "# migrations/versions/first.py\nimport pawlock\nfrom alembic import op\nrevision, down_revision = 'first', None\n"+
-				blocks(t, "guides/frameworks.md", "python", "def upgrade")[0])
+				blocks(t, "guides/python.md", "python", "def upgrade")[0])
 			alembic("upgrade", "head")
 			alembic("revision", "--autogenerate")
 			alembic("upgrade", "head")

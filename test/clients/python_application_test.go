@@ -7,10 +7,9 @@ import (
 )
 
 // The project has the guide's files, and testdata/application for what the guide leaves to its reader.
-func TestTheTasksOfTheGuideForPythonApplications(t *testing.T) {
+func TestTheSignalHandlerAndTheMailOfTheDjangoGuide(t *testing.T) {
 	t.Parallel()
 	requireModule(t, "django")
-	requireModule(t, "celery")
 	cmd := python(t, debian, "-m", "django", "test", "--settings", "settings")
 	cmd.Dir = t.TempDir()
 	cmd.Env = append(cmd.Env, "DJANGO_SETTINGS_MODULE=settings")
@@ -20,6 +19,6 @@ func TestTheTasksOfTheGuideForPythonApplications(t *testing.T) {
 	}
 
 	if out := output(t, cmd); !strings.Contains(out, "Ran 7 tests") {
-		t.Errorf("got %s, want the guide's two tests, and five of its e-mail and tables", out)
+		t.Errorf("got %s, want three tests of the signal handler, and four of the e-mail and the tables", out)
 	}
 }

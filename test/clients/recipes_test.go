@@ -6,16 +6,22 @@ import (
 	"testing"
 )
 
+// recipes joins the samples of recipes.md that have these beginnings.
+func recipes(t *testing.T, lang string, beginnings ...string) string {
+	var code strings.Builder
+	for _, begin := range beginnings {
+		code.WriteString(blocks(t, "guides/recipes.md", lang, begin)[0])
+	}
+	return code.String()
+}
+
 func TestTheRecipesInPythonAndNode(t *testing.T) {
 	t.Parallel()
-	recipes := func(t *testing.T, lang string) string {
-		return strings.Join(blocks(t, "guides/recipes.md", lang, ""), "\n")
-	}
 	t.Run("python", func(t *testing.T) {
-		output(t, python(t, "python-oldest", "-c", fmt.Sprintf(pythonRecipes, startOnRedis(t), change(t, recipes(t, "python"), "max_hold=300", "max_hold=max_hold"))))
+		output(t, python(t, "python-oldest", "-c", fmt.Sprintf(pythonRecipes, startOnRedis(t), change(t, recipes(t, "python", "flights", "def capped"), "max_hold=300", "max_hold=max_hold"))))
 	})
 	t.Run("node", func(t *testing.T) {
-		output(t, besideIORedis(t, fmt.Sprintf(nodeRecipes, startOnRedis(t), change(t, recipes(t, "js"), "maxHoldMs: 300_000", "maxHoldMs"))))
+		output(t, besideIORedis(t, fmt.Sprintf(nodeRecipes, startOnRedis(t), change(t, recipes(t, "js", "const flights", "function capped"), "maxHoldMs: 300_000", "maxHoldMs"))))
 	})
 }
 
@@ -68,15 +74,6 @@ until(lambda: started and sum(call.done() for call in calls) >= 4)
 assert started == ["report"], started
 finish.set()
 assert [type(call.exception()) for call in calls if call.exception()] == [pawlock.LockHeldError] * 4
-
-calls, started, finish = [], [], threading.Event()
-for tenant, running in ("z", 2), ("a", 4), ("b", 5):
-    calls += [pool.submit(for_tenant, tenant, work(tenant)) for _ in range(6)]
-    until(lambda: len(started) >= running)
-    time.sleep(0.1)
-assert started == list("zzaab"), started
-finish.set()
-for call in calls: call.result()
 `
 
 const nodeRecipes = `import assert from "node:assert/strict";
@@ -126,14 +123,4 @@ assert.deepEqual(started, ["report"]);
 finish = true;
 await Promise.all(calls);
 assert.deepEqual(errors, times(4, () => "LockHeldError"));
-
-[calls, started, finish] = [[], [], false];
-for (const [tenant, running] of [["z", 2], ["a", 4], ["b", 5]]) {
-  calls.push(...times(6, () => forTenant(tenant, work(tenant))));
-  await until(() => started.length >= running);
-  await sleep(100);
-}
-assert.deepEqual(started, [..."zzaab"]);
-finish = true;
-await Promise.all(calls);
 `

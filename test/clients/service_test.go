@@ -182,13 +182,13 @@ type service struct {
 	exit string // see example
 }
 
-// start runs the guide's command, and waits until the service responds. The lock's TTL and
+// start runs the README's command, and waits until the service responds. The lock's TTL and
 // wait limit are too long to matter, unless env says otherwise.
 func (d *deployment) start(env ...string) *service {
 	t := d.t
 	t.Helper()
 	const setting = "DATABASE_URL=postgres://postgres@localhost/postgres "
-	command := blocks(t, "guides/frameworks.md", "sh", setting+"examples/"+d.example.name)[0]
+	command := blocks(t, "../examples/README.md", "sh", setting+"examples/"+d.example.name)[0]
 	port := testserver.FreePort(t)
 	cmd := exec.CommandContext(t.Context(), "sh", "-c", change(t, command, setting, "exec "))
 	cmd.Dir = d.example.clone

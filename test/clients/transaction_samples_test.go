@@ -94,8 +94,7 @@ func testPythonTransactions(t *testing.T, which string, databases []string) {
 	cmd := python(t, which, append([]string{"transactions.py"}, databases...)...)
 	cmd.Env = append(cmd.Env, "DJANGO_MIGRATION="+blocks(t, "guides/django.md", "python", "# shop/migrations")[0],
 		"DJANGO_VIEW="+change(t, blocks(t, "guides/django.md", "python", "# shop/views.py")[0], "from .models import Counter", "", "from .locks import locks", ""),
-		"TENANT_LISTENER="+blocks(t, "guides/fencing-sql.md", "python", "@event.listens_for")[0],
-		"ONCE_JOB="+blocks(t, "guides/fencing-sql.md", "python", "def add_interest")[0])
+		"TENANT_LISTENER="+change(t, blocks(t, "guides/python.md", "python", "from sqlalchemy import event")[0], "db.session", "sessions"))
 	output(t, cmd)
 }
 
@@ -193,6 +192,9 @@ func pythonTransactions(which string) []transactionSample {
 		}
 		return transactionSample{name: name, key: key, hangUp: hangUp, copies: copies, command: func(t *testing.T) *exec.Cmd {
 			printed := change(t, blocks(t, page, "python", begin)[0], changes...)
+			if name == "request_session" {
+				printed = withoutFlask(t, printed)
+			}
 			printed = regexp.MustCompile(`wait=\d+, max_hold=\d+`).ReplaceAllString(printed, "wait=600, max_hold=600")
 			work := regexp.MustCompile(`(?m)(^ {8}.*\n)+`).FindString(printed)
 			afterWork := func(lines ...string) string {
@@ -213,7 +215,7 @@ func pythonTransactions(which string) []transactionSample {
 	return []transactionSample{
 		sample("engine", "invoice/42", "start/python.md", "# billing.py", "db.execute(text(%q))"),
 		sample("session", "account/1", "guides/fencing.md", "from sqlalchemy", "session.flush(); session.execute(text(%q))"),
-		sample("request_session", "account/1", "guides/fencing-sql.md", "def top_up", "session.flush(); session.execute(text(%q))"),
+		sample("request_session", "account/1", "guides/python.md", "# shop.py", "db.session.flush(); db.session.execute(text(%q))"),
 		sample("async_session", "account/1", "guides/fencing.md", "from sqlalchemy", "await session.flush(); await session.execute(text(%q))",
 			"(engine)", "(engine, class_=AsyncSession)", "def ", "async def ", "with ", "async with ", "session.get", "await session.get"),
 		sample("django", "counter/1", "guides/django.md", "# shop/views.py", "connection.cursor().execute(%q)",
@@ -225,8 +227,15 @@ func pythonTransactions(which string) []transactionSample {
 	}
 }
 
+// withoutFlask returns the guide's handler as a function that deposits 10, as the other samples do.
+func withoutFlask(t *testing.T, shop string) string {
+	handler := shop[strings.Index(shop, "def spend"):strings.Index(shop, "@app.errorhandler")]
+	return change(t, handler, "(id, amount)", "(locks, db, id, amount=-10)", "db.get_or_404(Wallet", "db.session.get(Account",
+		`wallet/{wallet.id}"`, `account/{wallet.id}", wait=5, max_hold=20`)
+}
+
 func printedTimeouts(t *testing.T) string {
-	return change(t, blocks(t, "guides/fencing-sql.md", "sql", "SELECT set_config")[0], "15s", sampleLimit.String())
+	return change(t, blocks(t, "reference/transactions.md", "sql", "SELECT set_config")[0], "15s", sampleLimit.String())
 }
 
 func callerCode(t *testing.T, name string) string {

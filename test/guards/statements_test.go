@@ -16,16 +16,16 @@ import (
 	"github.com/pawlock/pawl/internal/testkit/testserver"
 )
 
-// documented returns the SQL block of the fencing guides that begins with begin.
+// documented returns the SQL block of the fencing pages that begins with begin.
 func documented(t *testing.T, begin string) string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/guides/fencing.md")
 	must(t, err)
-	sqlPage, err := os.ReadFile("../../docs/guides/fencing-sql.md")
+	sqlPage, err := os.ReadFile("../../docs/reference/transactions.md")
 	must(t, err)
 	_, rest, found := strings.Cut(string(page)+string(sqlPage), "```sql\n"+begin)
 	if !found {
-		t.Fatalf("the fencing guides have no SQL that begins with %q", begin)
+		t.Fatalf("the fencing pages have no SQL that begins with %q", begin)
 	}
 	rest, _, _ = strings.Cut(rest, "\n```")
 	return begin + rest

@@ -12,6 +12,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
+from types import SimpleNamespace
 from urllib.parse import urlsplit
 
 import pawlock
@@ -75,7 +76,7 @@ async def set_up():
     if LIBRARY == "request_session":
         from sqlalchemy import orm
 
-        return "top_up", (orm.scoped_session(orm.sessionmaker(open_engine())), 1)
+        return "spend", (SimpleNamespace(session=orm.scoped_session(orm.sessionmaker(open_engine()))), 1)
     return "deposit", (open_engine() if LIBRARY.endswith("session") else await open_pool(), 1)
 
 

@@ -1,4 +1,4 @@
-// A NestJS service with a locked and fenced endpoint, and a scheduled job. See docs/guides/frameworks.md.
+// A NestJS service with a locked and fenced endpoint, and a scheduled job. See examples/README.md.
 import { BadRequestException, Catch, Controller, Get, Header, HttpCode, Injectable, Logger, Module, Param, ParseIntPipe, Post } from "@nestjs/common";
 import type { ArgumentsHost, ExceptionFilter, OnApplicationShutdown, OnModuleInit } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";

@@ -4,5 +4,4 @@ SECRET_KEY = "test"
 INSTALLED_APPS = ["shop"]
 DEFAULT_AUTO_FIELD = "django.db.models.AutoField"
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
-CELERY_BROKER_URL = "memory://"
 TESTING = "test" in sys.argv

@@ -6,3 +6,11 @@ class Mail(models.Model):
     subject = models.TextField()
     body = models.TextField()
     state = models.TextField(default="due")
+
+
+class Counter(models.Model):
+    value = models.IntegerField(default=0)
+
+
+class Click(models.Model):
+    counter = models.ForeignKey(Counter, models.CASCADE)

@@ -1,4 +1,4 @@
-"""The guide's e-mail task, with a mail server on loopback."""
+"""The guide's e-mail function, with a mail server on loopback."""
 
 import socketserver
 import threading
@@ -8,7 +8,7 @@ import pawlock
 from django.db import connection, migrations
 from django.test import TransactionTestCase, override_settings
 
-from .celery import app
+from .mail import send_due
 from .models import Mail
 
 
@@ -37,8 +37,6 @@ class SendDue(TransactionTestCase):
         settings.enable()
         self.addCleanup(settings.disable)
 
-        app.loader.import_default_modules()
-        self.task = app.tasks[app.conf.beat_schedule["mail"]["task"]]
         Mail.objects.bulk_create([Mail(subject="first"), Mail(subject="second")])
 
     def listen(self):
@@ -46,28 +44,24 @@ class SendDue(TransactionTestCase):
         threading.Thread(target=self.server.serve_forever, args=[0.02]).start()
         self.addCleanup(self.server.shutdown)
 
-    def next_tick(self):
-        with pawlock.MemoryClient() as locks, mock.patch("shop.mail.locks", locks):
-            self.task()
-
     def assert_state(self, states, received):
         got = [mail.state for mail in Mail.objects.order_by("pk")]
         self.assertEqual((got, len(self.server.received)), (states, received))
 
     def test_a_refused_connection_is_retried(self):
-        self.assertRaises(ConnectionRefusedError, self.next_tick)
+        self.assertRaises(ConnectionRefusedError, send_due)
         self.assert_state(["due", "due"], received=0)
         self.listen()
-        self.next_tick()
-        self.next_tick()
+        send_due()
+        send_due()
         self.assert_state(["sent", "sent"], received=2)
 
     def test_an_unknown_outcome_is_not_repeated(self):
         self.listen()
         self.server.hangs_up = True
-        self.assertRaises(OSError, self.next_tick)
+        self.assertRaises(OSError, send_due)
         self.server.hangs_up = False
-        self.next_tick()
+        send_due()
         self.assert_state(["sending", "sent"], received=2)
 
     def test_two_workers_send_each_mail_once(self):
@@ -76,19 +70,12 @@ class SendDue(TransactionTestCase):
 
         def overlap(*args, message=mail.EmailMessage, **kwargs):
             with mock.patch("shop.mail.EmailMessage", message):
-                self.next_tick()
+                send_due()
             return message(*args, **kwargs)
 
         with mock.patch("shop.mail.EmailMessage", overlap):
-            self.next_tick()
+            send_due()
         self.assert_state(["sent", "sent"], received=2)
-
-    def test_a_second_beat_is_skipped(self):
-        self.listen()
-        self.task()
-        Mail.objects.create(subject="third")
-        self.task()
-        self.assert_state(["sent", "sent", "due"], received=2)
 
 
 class Tables(TransactionTestCase):

@@ -1,1 +1,0 @@
-"""The guide's tests mock this module."""
