@@ -76,7 +76,8 @@ func TestTheHandlersOfThePythonGuide(t *testing.T) {
 }
 
 const walletCalls = `
-import sqlalchemy
+import contextlib, pawlock, sqlalchemy
+from locks import locks
 from shop import app, db
 from wallets import add, transfer
 
@@ -93,14 +94,24 @@ with app.app_context():
         transfer(1, 3, 10)
     except sqlalchemy.exc.IntegrityError:
         print(balances())
+    try:
+        with locks.mutex("wallet/1").transaction(db.session):
+            lease = pawlock.current_lease()
+            locks.force_release(lease.key, locks.mutex(lease.key).holders()[0], "test")
+            with contextlib.suppress(pawlock.LockLostError):
+                lease.renew()
+            add(1, 5)
+    except pawlock.LockLostError:
+        print(balances())
 `
 
 func TestTheGuidesFunctionWorksWithAndWithoutTheLock(t *testing.T) {
 	t.Parallel()
 	s := newPythonShop(t)
-	const want = "[105, 100, 1000]\n[95, 110, 1000]\n[95, 110, 1000]\n"
-	if got := output(t, s.withWallets(s.python("-c", walletCalls))); got != want {
-		t.Errorf("got:\n%swant a refund, a transfer, and nothing of the failed transfer:\n%s", got, want)
+	want := []string{"[105, 100, 1000]", "[95, 110, 1000]", "[95, 110, 1000]", "[95, 110, 1000]"}
+	out := output(t, s.withWallets(s.python("-c", walletCalls)))
+	if got := regexp.MustCompile(`(?m)^\[.*\]$`).FindAllString(out, -1); !slices.Equal(got, want) {
+		t.Errorf("got:\n%swant a refund, a transfer, and no change after a failure or a loss: %q", out, want)
 	}
 }
 
