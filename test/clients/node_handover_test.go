@@ -32,6 +32,22 @@ func TestNodeHandsAHotKeyOver(t *testing.T) {
 	}
 }
 
+func TestHandOversInNodeSurviveAFailover(t *testing.T) {
+	t.Parallel()
+	for name, prepare := range map[string]func(*testing.T, string) failover{"sentinel": sentinelFailover, "cluster": clusterFailover} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := prepare(t, "killed")
+			s := startScript(t, onLibrary(t, "ioredis", node(t, "hot-key-failover.mjs", f.url, "{a}hot")))
+			s.await("handing over")
+			f.master.AwaitReplicas(1)
+			f.replace()
+			s.proceed()
+			s.succeeds()
+		})
+	}
+}
+
 func TestNodeSharesAHotKeyOnStoresWithoutBlocks(t *testing.T) {
 	t.Parallel()
 	for name, open := range map[string]func(*testing.T) string{
