@@ -139,7 +139,6 @@ func TestTheDeploysOfTheShellPage(t *testing.T) {
 	store := startOnRedis(t)
 	l := newLesson(t, "start/shell.md", "PAWL_URL="+store)
 	l.follow("deploying with token", documented, store, `cd "$(mktemp -d)"`, "")
-	l.follow("--leftovers warn")
 	l.follow("C starts", "sleep 5", `until grep -q "^B" "$SCREEN"; do sleep 0.05; done`)
 	l.follow("sleep 3600")
 	l.follow("old=")

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/pawlock/pawl/internal/testkit/testserver"
+	"github.com/pawlock/pawl/sqlstore"
 )
 
 // A store is a test server that replaces the one in the commands of a page in docs/stores.
@@ -47,12 +48,26 @@ func startStore(t *testing.T, page string) store {
 	case "s3":
 		return one("s3://locks/pawl?endpoint=http://%s", "9000", testserver.StartMinIO(t).Addr)
 	case "postgresql":
-		return one("postgres://postgres@%s/postgres", "5432", testserver.StartPostgres(t).Addr)
+		return one("postgres://locker@%s/app", "5432", startPostgresOfThePage(t))
 	case "mysql":
 		return one("mysql://root@%s/test", "3306", testserver.StartMariaDB(t).Addr)
 	}
 	t.Fatalf("docs/stores/%s.md has no server in this test", page)
 	return store{}
+}
+
+// startPostgresOfThePage returns the address of a server whose user locker may use the table, but create none.
+func startPostgresOfThePage(t *testing.T) string {
+	testserver.Require(t, "postgres", "psql")
+	addr := testserver.StartPostgres(t).Addr
+	psql := func(database string, statements ...string) {
+		for _, statement := range statements {
+			run(t, t.TempDir(), nil, "psql", "postgres://postgres@"+addr+"/"+database, "-c", statement)
+		}
+	}
+	psql("postgres", "CREATE DATABASE app", "CREATE ROLE locker LOGIN")
+	psql("app", sqlstore.Migration(sqlstore.PostgreSQL), "GRANT SELECT, INSERT, UPDATE, DELETE ON pawl_lock TO locker")
+	return addr
 }
 
 // The program of each store's page runs on a real server, waits for a lock, and shuts down.
@@ -120,6 +135,7 @@ func buildPages(t *testing.T, pages []string) string {
 			text = strings.Replace(text, "storeurl.Open(", "withAll(storeurl.Open)(", 1)
 		}
 		text = strings.Replace(text, "\t<-ctx.Done()\n", "\t<-ctx.Done(); hangIfAsked()\n", 1) // the work of the leader
+		text = strings.Replace(text, "@db1/", "@localhost:5432/", 1)
 		text = address.ReplaceAllString(text, `" + addrOf("$1") + "`)
 		text = strings.NewReplacer("/var/lib/app", dir, "/var/lib", dir).Replace(text)
 		add(name, fmt.Sprintf("//line %s:%d\n%s", name, b.line, text))
