@@ -31,7 +31,8 @@ func TestTheJobSamplesUnderFaults(t *testing.T) {
 	down := "redis://127.0.0.1:" + testserver.FreePort(t)
 	t.Run("python", func(t *testing.T) {
 		t.Parallel()
-		output(t, python(t, "python-oldest", "job_samples.py", sampleWith(t, "python", "once"), sampleWith(t, "python", "detach"), sampleWith(t, "python", "def hold"), down))
+		once := blocks(t, "guides/kinds.md", "python", "from datetime")[0] + "send_report(client, lambda held: (globals().update(lease=held), write_report()))"
+		output(t, python(t, "python-oldest", "job_samples.py", once, sampleWith(t, "python", "detach"), sampleWith(t, "python", "def hold"), down))
 	})
 	t.Run("node", func(t *testing.T) {
 		t.Parallel()
@@ -124,9 +125,6 @@ func TestTheSamplesRunOnTheProductionRedis(t *testing.T) {
 		}
 	}
 	for _, code := range blocks(t, "reference/clients.md", "python", "import") {
-		if strings.Contains(code, ".once(") { // The page gives scheduled jobs a prefix without a quarantine.
-			code = change(t, code, documented, url+"?prefix=lock:jobs:")
-		}
 		run(python(t, "python-oldest", "-c", strings.ReplaceAll(code, documented, store)))
 	}
 	for _, code := range blocks(t, "reference/clients.md", "js", "import") {

@@ -1,6 +1,6 @@
 """Runs the samples for once, elections, handles and nested locks as they are printed, under faults.
 
-job_samples.py ONCE HANDLE HOLD DOWN, with three samples of clients.md, and the URL of a Redis that is down.
+job_samples.py ONCE HANDLE HOLD DOWN, with three samples of the manual, and the URL of a Redis that is down.
 The other samples are those of the docstrings.
 """
 
@@ -78,10 +78,10 @@ class OnceOfThePage(Sample):
     def test_a_hung_job_loses_its_lock_before_the_next_period(self):
         once = self.client.once
 
-        def sooner(key, every, max_hold=None):
+        def sooner(key, every, max_hold=None, **options):
             self.assertIsNotNone(max_hold)
             self.assertLess(max_hold, every.total_seconds() if isinstance(every, timedelta) else every)
-            return once(key, every, max_hold=0.2)
+            return once(key, every, max_hold=0.2, **options)
 
         with (
             mock.patch.object(self.client, "once", sooner),
