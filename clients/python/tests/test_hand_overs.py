@@ -43,7 +43,7 @@ class Streaks(Stage):
         self.patch("pawlock._requests.turns._queues", {})
         self.patch("pawlock._acquire.claim.Claim._withdraw_later")
         self.hope = mock.Mock(return_value=math.inf)  # A hope would count real time.
-        self.patch("pawlock._acquire.claim.hope", self.hope)
+        self.patch("pawlock._acquire.key_place.hope", self.hope)
 
         self.go = threading.Event()
         self.may_follow = threading.Event()  # set once a second grant would not be withheld behind the first

@@ -27,13 +27,13 @@ from .._hold.shared_grant import SharedGrant
 from .._observe.events import AcquireEvents
 from .._requests.responses import BlockedError, GoneError, OverdueError
 from .._requests.server import HAND_OVER, SINGLE_USE
-from .._requests.turns import Abort, KeyTurn, Turn, at_once, long_waits
+from .._requests.turns import Abort, Turn, at_once, long_waits
 from .._rules.attempts import IMMEDIATELY, Attempts, Limits, Response, Retry
 from .._rules.holdings import Caller, Entry
 from .._rules.outage import Sequel
-from .._rules.streak import hope, wants_block
 from .._rules.term import usable
-from .._runtime import clock, ctrl_c, native, workers
+from .._runtime import clock, ctrl_c, workers
+from .key_place import KeyPlace
 from .outage import OutageWarning
 from .spec import Spec
 from .withheld import Grant, Rejection, Withheld
@@ -123,36 +123,9 @@ class Claim:
         self._response_timeout = min(max(spec.ttl / 3, 2), 5)
 
         self._request_limit = at_once()
-        shares = self._request_limit if spec.shared else (spec.slots or 1) // spec.weight
-        kin = (self._keeper, spec.ttl) if is_alone and self._may_hand_over() else None
-        self._key_turn = KeyTurn(server.store, spec.key, self._request_limit, shares, wait < math.inf, kin)
-        self._was_queued = False
-        self._asks_for_block = False  # whether the last request has asked for a block of tokens
-        self._turn_is_lent = False  # whether a SharedGrant leaves the queue instead of this claim
-        self._has_inherited = False  # whether it has taken up the grant in _key_turn.inherited
+        self._place = KeyPlace(spec, self._keeper, wait, self._request_limit, is_alone)
 
     # Waiting in this process
-
-    def _may_hand_over(self) -> bool:
-        if not self.wait:  # A try-lock skips the queue.
-            return False
-        if native.green():  # The timer that ends a streak can't wake a greenlet.
-            return False
-        return self._spec.hands_over and self._server.has_blocks
-
-    def _join_queue(self) -> float:
-        """Join the key's queue, and return after how long to call stop_hoping. That may be never."""
-        turn = self._key_turn
-        if self._was_queued or not turn.kin or turn.wait(0):
-            return math.inf
-        self._was_queued = True
-        return hope(self.wait, turn.callers())
-
-    def _leave_queue(self) -> bool:
-        """Leave the key's queue, and report whether a hand-over has come too late, and must be released."""
-        if not self._turn_is_lent:
-            self._key_turn.leave()
-        return bool(self._key_turn.inherited) and not self._has_inherited
 
     @contextmanager
     def queued(self, start: Callable[[], None], cancelled: Callable[[], bool]) -> Iterator[None]:
@@ -161,17 +134,17 @@ class Claim:
         start is called, from any thread, when the caller should go on to call acquire.
         """
         if self.wait:
-            self._key_turn.on_admission(start, cancelled)
+            self._place.turn.on_admission(start, cancelled)
             self.abort.on_set(start)
         self._keeper.waits.add(self)
 
         timer = None
         try:
-            if (hopes_for := self._join_queue()) < math.inf:
-                timer = asyncio.get_running_loop().call_later(hopes_for, self._key_turn.stop_hoping)
+            if (hopes_for := self._place.join()) < math.inf:
+                timer = asyncio.get_running_loop().call_later(hopes_for, self._place.turn.stop_hoping)
             if (
                 not self.wait  # A try-lock skips the queue.
-                or self._key_turn.wait(0)  # This claim's turn has already come.
+                or self._place.turn.wait(0)  # This claim's turn has already come.
                 or self._keeper.closed  # close may have missed this claim, and nobody else would start it.
             ):
                 start()
@@ -179,7 +152,7 @@ class Claim:
         finally:
             # Leaving the queue starts the next waiter. A forked child must not do that, because the waiters
             # in its copy of the queue belong to the parent.
-            if not self._is_forked() and self._leave_queue():
+            if not self._is_forked() and self._place.leave():
                 self._release_inherited_soon()
             self._keeper.waits.discard(self)
             if timer:
@@ -193,12 +166,12 @@ class Claim:
         """
         if not self._keeper.closed:
             return None
-        if self._key_turn.came:  # The claim is no longer queued, and fails in the usual way.
+        if self._place.turn.came:  # The claim is no longer queued, and fails in the usual way.
             return None
         if self._observer_may_block():  # Calling the observer needs a thread.
             return None
 
-        self._key_turn.leave()
+        self._place.turn.leave()
         return self._closed_error()
 
     # Deciding
@@ -217,14 +190,12 @@ class Claim:
             return self._after_late_grant(outcome["handle"])
 
         # A grant becomes a lease immediately, so that its renewals start even if acquire runs much later.
-        return self._withhold(grant) or self._lease_for(*grant, self._share(grant))
+        return self._withhold(grant) or self._lease_for(*grant, self._place.share(grant))
 
     def _follow_hand_over(self) -> None:
         """If a hand-over has come, treat it like the outcome of a request. It does not block."""
-        shared: SharedGrant | None = self._key_turn.inherited
-        if not shared or self._has_inherited:
+        if not (shared := self._place.take_inherited()):
             return
-        self._has_inherited = True
 
         grant = Grant(shared.since, shared.inherit())
         if _is_too_late(grant):  # This process was paused.
@@ -250,33 +221,13 @@ class Claim:
         renew = partial(self._renew, handle)
         return Withheld(self._server, self._keeper, entry, rivals, grant, caller, renew)
 
-    def _share(self, grant: Grant) -> SharedGrant | None:
-        """Begin a streak, if grant has a block of tokens."""
-        if not self._asks_for_block:
-            return None
-        if "block" not in grant.fields:  # The store has none, or the server is older than this package.
-            self._server.has_blocks = False
-            return None
-
-        try:
-            shared = SharedGrant(grant.fields, grant.since, self._key_turn, self._keeper.streaks)
-        except RuntimeError:  # No thread could be started for its timer.
-            return None
-        self._turn_is_lent = True
-        return shared
-
-    def _is_handed_over(self, handle: str) -> bool:
-        """Report whether the grant with handle has come from a hand-over."""
-        shared: SharedGrant | None = self._key_turn.inherited
-        return shared is not None and shared.handle == handle
-
     def _after_rivals(self, withheld: Withheld, outcome: Grant | Rejection) -> Lease | Setback:
         if isinstance(outcome, Grant):
             return self._lease_for(*outcome)
         if not outcome.starts_over:
             return Setback(outcome.error, None, late_handle=withheld.handle)
         # A release might fail too, and a new id would then wait behind this grant. The same id gets it again.
-        has_own_id = not self._is_handed_over(withheld.handle)
+        has_own_id = not self._place.is_handed_over(withheld.handle)
         if has_own_id and outcome.result == "failed" and isinstance(outcome.error, UnavailableError):
             return self._after_error(outcome.error)
         return Setback(outcome.error, START_OVER, id_is_spent=True, late_handle=withheld.handle)
@@ -324,7 +275,7 @@ class Claim:
                 owner=self._owner,
                 is_stranger=spec.is_stranger,
                 shared_grant=shared_grant,
-                is_heir=self._is_handed_over(grant["handle"]),
+                is_heir=self._place.is_handed_over(grant["handle"]),
             )
         except RuntimeError as no_thread:  # for the lease's timers
             return Setback(no_thread, None)
@@ -359,10 +310,10 @@ class Claim:
 
     def _may_send_now(self) -> bool:
         # If the previous waiter failed, _acquire must decide whether this one fails with the same error.
-        has_turn = self._key_turn.came and not self._key_turn.failure_ahead
+        has_turn = self._place.turn.came and not self._place.turn.failure_ahead
         if self.wait and not has_turn:  # A try-lock skips the queue.
             return False
-        if self._key_turn.inherited:  # It has come just now, and _acquire takes it up.
+        if self._place.inherited:  # It has come just now, and _acquire takes it up.
             return False
         return not self._keeper.closed
 
@@ -407,7 +358,7 @@ class Claim:
         except (AbortedError, PawlError) as error:
             # The address may be wrong, so pass the error to the next waiter: see _acquire.
             if isinstance(error, UnavailableError) and not self._server.reached:
-                self._key_turn.leave(error)
+                self._place.turn.leave(error)
 
             if not self._keeper.closed:
                 raise
@@ -416,7 +367,7 @@ class Claim:
             # Leave the local queue only after any withdrawal, because leaving lets the next waiter send. If
             # that waiter was cancelled together with this one, it then has time to notice, and sends no
             # needless request.
-            if self._leave_queue():
+            if self._place.leave():
                 self._release_inherited()
             self._keeper.waits.discard(self)
 
@@ -439,21 +390,11 @@ class Claim:
         except AbortedError as aborted:
             raise self.abort.error or aborted from None
 
-    def _await_turn(self) -> None:
-        turn = self._key_turn
-        hopes_for = self._join_queue()
-        if hopes_for < math.inf and not turn.wait(hopes_for, self.abort):
-            turn.stop_hoping()
-
-        if not turn.wait(self._attempts.ends_at - clock.now(), self.abort):
-            # The wait expired in the local queue. Try once anyway: only the store knows if the key is held.
-            turn.leave()
-
     def _acquire(self, urgent: bool) -> Lease:
         if self.wait:
-            self._await_turn()
+            self._place.wait(self._attempts.ends_at, self.abort)
 
-        failure = self._key_turn.failure_ahead
+        failure = self._place.turn.failure_ahead
         if failure and self._attempts.shares_failure(clock.now(), self._server.reached):
             raise UnavailableError(failure, key=self._key)
 
@@ -564,10 +505,7 @@ class Claim:
 
     def _header(self) -> str:
         """Return the header of the next acquire request."""
-        turn = self._key_turn
-        can_bequeath = bool(turn.kin) and turn.came and not turn.inherited
-        self._asks_for_block = can_bequeath and wants_block(self._was_queued, followers=turn.callers() - 1)
-        return HAND_OVER if self._asks_for_block else SINGLE_USE
+        return HAND_OVER if self._place.ask_for_block() else SINGLE_USE
 
     def _renew(self, handle: str, timeout: float, native: bool) -> dict[str, Any]:
         abort = None if native else self.abort
@@ -619,7 +557,7 @@ class Claim:
 
         if self._entry:
             self._keeper.holdings.remove(self._entry)
-        self._key_turn.refuse_inheritance()
+        self._place.turn.refuse_inheritance()
         self._release_inherited()
 
         if self._attempts.last_wait is None:  # Nothing was sent.
@@ -629,7 +567,7 @@ class Claim:
 
     def _release_inherited(self) -> None:
         """Release the grant of a hand-over, if one has come."""
-        shared: SharedGrant | None = self._key_turn.inherited
+        shared = self._place.inherited
         if not shared or self._is_forked():
             return
 
