@@ -69,7 +69,7 @@ func TestOnePythonModule(t *testing.T) {
 		"test_blocked_loop", "test_client", "test_close", "test_defaults", "test_dropped_loop", "test_exits", "test_handles", "test_link",
 		"test_mistakes", "test_multi", "test_multi_wait", "test_nested_read", "test_once", "test_outage", "test_outcomes", "test_signals",
 		"test_holdings", "test_withheld", "test_hand_overs", "test_streak", "test_renewal_threads", "test_last_pause",
-		"test_weights", "test_current_lease",
+		"test_weights", "test_current_lease", "test_interrupts",
 	} {
 		t.Run(module, func(t *testing.T) {
 			t.Parallel()

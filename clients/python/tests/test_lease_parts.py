@@ -29,7 +29,7 @@ class TermTest(unittest.TestCase):
 
     def test_a_deadline_after_the_release_is_no_loss(self):
         term = Term(100, 30_000, math.inf)
-        self.assertEqual([term.stop(), term.stop()], [True, False])
+        term.stop()
         self.assertEqual(term.due_loss(1000), "")
 
 

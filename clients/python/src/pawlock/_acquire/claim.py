@@ -22,6 +22,7 @@ from .._errors import (
     is_denial,
     is_pause,
 )
+from .._hold.held import give_back
 from .._hold.lease import Lease, report_grant, turn_away
 from .._hold.shared_grant import SharedGrant
 from .._observe.events import AcquireEvents
@@ -367,9 +368,7 @@ class Claim:
             # Leave the local queue only after any withdrawal, because leaving lets the next waiter send. If
             # that waiter was cancelled together with this one, it then has time to notice, and sends no
             # needless request.
-            if self._place.leave():
-                self._release_inherited()
-            self._keeper.waits.discard(self)
+            self._end_wait()
 
         if lease and not self._keeper.closed:
             return lease
@@ -377,6 +376,11 @@ class Claim:
         if lease:  # The client was closed during the grant, and may have missed this lease.
             turn_away(lease)
         raise self._closed_error()
+
+    def _end_wait(self) -> None:
+        if self._place.leave():
+            self._release_inherited()
+        self._keeper.waits.discard(self)
 
     def _acquire_unless_deadlocked(self, urgent: bool) -> Lease:
         can_deadlock = self.wait and task_leases.blocks_a_loop()
@@ -549,6 +553,19 @@ class Claim:
     def _is_forked(self) -> bool:
         """Report whether this is a forked child's copy of the claim."""
         return os.getpid() != self._keeper.pid
+
+    def abandon(self) -> None:
+        """Undo what is left of acquire, because its caller gets an exception instead of the lease.
+
+        A signal handler can raise after the grant, and also in acquire's own clean-up.
+        """
+        if self._is_forked():
+            return
+
+        if self in self._keeper.waits:
+            self._end_wait()
+        if isinstance(self._next, Lease):
+            give_back(self._next)
 
     def withdraw(self) -> None:
         """Remove the claim from the store's queue, and release its lock if it was granted."""

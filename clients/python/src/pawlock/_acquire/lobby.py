@@ -1,7 +1,6 @@
 """A multi's visit to its client's lobby. It does what the Lobby of _rules/multi_wait.py decides."""
 
 import asyncio
-from collections import deque
 from contextlib import suppress
 from functools import partial
 
@@ -24,7 +23,7 @@ class LobbyVisit:
         self._patient_until = patient_until
 
         self._unended: set[Lease] = set()
-        self._ended_keys: deque[str] = deque()  # Their leases have ended, but the visit still counts on them.
+        self._ended_keys: set[str] = set()  # Their leases have ended, but the visit still counts on them.
 
     @property
     def has_rival(self) -> bool:
@@ -119,7 +118,7 @@ class LobbyVisit:
             lease._after_end(partial(self._note_end, lease))
 
     def _note_end(self, lease: Lease) -> None:
-        self._ended_keys.append(lease.key)
+        self._ended_keys.add(lease.key)
         self._unended.discard(lease)
 
         # Leases that are released together leave together, when the last one ends. Otherwise a visit that
@@ -127,8 +126,7 @@ class LobbyVisit:
         if not self._keeper.releasing.isdisjoint(self._unended):
             return
 
-        keys = []
-        with suppress(IndexError):  # Another thread may be here too.
-            while True:
-                keys.append(self._ended_keys.popleft())
+        # Forget the keys only afterwards, because a signal handler may raise. Leaving a key twice is safe.
+        keys = sorted(self._ended_keys)
         self._keeper.leave_lobby(self._visit, keys)
+        self._ended_keys.difference_update(keys)

@@ -39,7 +39,7 @@ class Order:
     A nested read lock only tries, but outlasts an outage like a waiter.
     """
 
-    __slots__ = ("_began", "_enclosing", "_wait", "abort", "spec")
+    __slots__ = ("_began", "_enclosing", "_latest", "_wait", "abort", "spec")
 
     def __init__(self, spec: Spec, wait: float, began: float, abort: Abort, blocking: bool) -> None:
         """blocking says whether the caller is a thread, whose wait would block its event loop."""
@@ -47,6 +47,7 @@ class Order:
         self.abort = abort
         self._wait = wait
         self._began = began
+        self._latest: Claim | None = None  # A multi has released the leases of the claims before it.
         self._enclosing = _check_nesting(spec, blocking) if wait else None
 
     def only_claim(self) -> Claim:
@@ -73,7 +74,14 @@ class Order:
         wait = min(self._left(), limit)
         outage_wait = max(wait, outage_wait)
         wait = 0 if self._enclosing else wait
-        return Claim(self.spec, wait, outage_wait, self.abort, clock.now(), events, None, retries, on_rivals)
+        claim = Claim(self.spec, wait, outage_wait, self.abort, clock.now(), events, None, retries, on_rivals)
+        self._latest = claim
+        return claim
+
+    def abandon(self) -> None:
+        """Call Claim.abandon for a multi."""
+        if self._latest:
+            self._latest.abandon()
 
     def explaining(self) -> AbstractContextManager[None]:
         """Explain the failed try of a nested read lock."""

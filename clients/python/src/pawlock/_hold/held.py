@@ -112,11 +112,11 @@ class Held(ABC):
         caller = nesting.caller()
         exit_method = exits.exit_of(self, caller)
         self._refuse_second_block()
-        self._note_block(caller)
-        if exit_method:
-            self._release_if_skipped(exit_method)
 
         try:
+            self._note_block(caller)
+            if exit_method:
+                self._release_if_skipped(exit_method)
             self.check()
             if self._key_of_rows:
                 hosts.refuse_open_transaction(self._key_of_rows)
@@ -158,9 +158,14 @@ class Held(ABC):
 
         def __await__(self) -> None:
             """Reject `await lock.acquire()`, and release the lease, which would be renewed forever."""
-            self.allow_retry()
-            with suppress(LockLostError):
-                self.release()
+            give_back(self)
             raise TypeError(
                 f"acquire() is not async, so {self._name} was released: write await lock.acquire_async()"
             )
+
+
+def give_back(unused: Held) -> None:
+    """Release a lease under which no work has run, so that it counts for no once job. A loss is no error."""
+    unused.allow_retry()
+    with suppress(LockLostError):
+        unused.release()

@@ -115,11 +115,15 @@ class Keeper:
             return
 
         # A signal handler may have interrupted the mutex's holder, and be waiting for the caller's lease.
-        if self.lobby_mutex.acquire(timeout=CLOSE_FOR):
-            try:
+        # A handler may also raise as soon as acquire returns, so that call is inside the try.
+        try:
+            if self.lobby_mutex.acquire(timeout=CLOSE_FOR):
                 self.lobby.leave(visit, keys)
-            finally:
+        finally:
+            try:  # noqa: SIM105 - a handler could interrupt a call of suppress
                 self.lobby_mutex.release()
+            except RuntimeError:  # This thread has not got it.
+                pass
 
     def end_block(self, lease: Renewable) -> None:
         """Record that lease needs the connection no longer. The last block of a closed client disconnects."""

@@ -152,12 +152,16 @@ class Lease(Held):
 
         ttl = grant["left_ms"] / 1000
         holding = Holding(server, self.token, ttl, not auto_renew, self._holder, self._renew_automatically)
-        with self._mutex:
-            self._schedule()
-            keeper.leases.add(self)
-            keeper.holdings.attach(entry, holding)
-        if owner:
-            self._set_owner(owner)
+        try:
+            with self._mutex:
+                self._schedule()
+                keeper.leases.add(self)
+                keeper.holdings.attach(entry, holding)
+            if owner:
+                self._set_owner(owner)
+        except BaseException:  # Nobody gets this lease, so nobody else could end its renewals.
+            self._stop()
+            raise
 
     # Loss
 
@@ -410,10 +414,14 @@ class Lease(Held):
 
         If the server does not confirm the release, this logs a warning, and the lock expires after its TTL.
         """
-        if self._stop(to_release=True):
-            self._release(clock.now(), None)
-        else:
-            self._deliver_events()  # Client.close may have queued a "lost" event.
+        try:
+            if self._begin_release():
+                self._release(clock.now(), None)
+            else:
+                self._deliver_events()  # Client.close may have queued a "lost" event.
+        except BaseException as interrupt:
+            self._finish_interrupted_release(interrupt)
+            raise
 
         if why := self._loss():
             raise LockLostError(why, key=self.key)
@@ -427,36 +435,36 @@ class Lease(Held):
                 raise PawlError(f"acquire {self.key!r}: the client is closed", key=self.key)
             self._job.start()
 
-    def _stop(self, to_release: bool = False) -> bool:
+    def _begin_release(self) -> bool:
         """End the renewals, and report whether the caller has to send the release."""
         if os.getpid() != self._keeper.pid:  # A forked child must not release its parent's lock.
             return False
 
         with self._mutex:
-            self._loss()  # Record an expiry now, because a released lease no longer expires.
-            is_first_stop = self._term.stop()
-            self._keeper.holdings.remove(self._entry)
-
-            if is_first_stop and to_release:
-                self._keeper.releasing.add(self)  # before _unschedule removes it from keeper.leases
-            self._unschedule()
-            self._exit_watches = ()
-
-            if is_first_stop and self._forget_block:
-                self._forget_block()
-                self._forget_block = None
-
-            must_send = is_first_stop or self._release_is_owed
+            self._stop(to_release=True)
+            must_send = self._release_is_owed
             self._release_is_owed = False
             return must_send
 
-    def _stop_before_release(self) -> None:
-        """End the renewals now, so that the lease can't expire. The caller must still call release."""
+    def _stop(self, to_release: bool = False) -> None:
+        """End the renewals, so that the lease can't expire. A second call finishes an interrupted one."""
         if os.getpid() != self._keeper.pid:  # A forked child must not take _mutex, as _loss explains.
             return
 
         with self._mutex:
-            self._release_is_owed = self._stop(to_release=True)
+            self._loss()  # Record an expiry now, because a released lease no longer expires.
+            if to_release and not self._term.released:
+                self._release_is_owed = True
+                self._keeper.releasing.add(self)  # before _unschedule removes it from keeper.leases
+
+            self._term.stop()
+            self._keeper.holdings.remove(self._entry)
+            self._unschedule()
+            self._exit_watches = ()
+
+            if self._forget_block:
+                self._forget_block()
+                self._forget_block = None
 
     def _unschedule(self) -> None:
         task_leases.forget((self._server.store, self.key), self)
@@ -474,8 +482,8 @@ class Lease(Held):
 
     def _notify_end(self) -> None:
         if call := self._on_end:
-            self._on_end = None
             call()
+            self._on_end = None  # only now, so that an interrupted call is repeated
 
     def _plan_release(self) -> tasks.ReleasePlan:
         task_leases.forget((self._server.store, self.key), self)
@@ -485,7 +493,7 @@ class Lease(Held):
     def _release_steps(self) -> Steps[None]:
         """Release for an asyncio task, without raising LockLostError."""
         observer_may_block = bool(self._events and self._events.may_block)
-        if not self._stop(to_release=True):
+        if not self._begin_release():
             return Finish(self._deliver_events, observer_may_block)
 
         began = clock.now()
@@ -528,25 +536,38 @@ class Lease(Held):
 
     def _release(self, began: float, first_try: Outcome) -> None:
         """Hand the lock over, or release it unless first_try has succeeded. Then tell the observer."""
-        failure: BaseException | None = None
         try:
-            if not self._give_to_waiter():
-                failure = self._release_in_store(began, first_try)
+            failure = None if self._give_to_waiter() else self._release_in_store(began, first_try)
+            self._end_release(failure)
         except BaseException as interrupt:
-            # A signal handler has raised, perhaps before the request was sent. Nothing else would release
-            # this lease, not even Client.close.
-            failure = interrupt
-            self._send_last_release()
+            self._finish_interrupted_release(interrupt)
             raise
+
+    def _finish_interrupted_release(self, interrupt: BaseException) -> None:
+        """Finish a release in which a signal handler has raised. Nothing else would, not even Client.close.
+
+        The handler may have run at any point, so each step here can follow its own complete or partial run.
+        """
+        if os.getpid() != self._keeper.pid:
+            return
+
+        try:
+            self._begin_release()
+            if self._shared_grant and not self._has_heir():
+                self._shared_grant.end()
+            self._send_last_release()
         finally:
-            self._keeper.releasing.discard(self)
-            self._notify_end()
-            self._keeper.end_block(self)
-            if not self._term.loss_message:
-                self._break_cycles()
-            self._report_release(failure)
-            if self._shared_grant:  # This comes last, so that the observer hears of the heir afterwards.
-                self._shared_grant.wake_heir()
+            self._end_release(interrupt)
+
+    def _end_release(self, failure: BaseException | None) -> None:
+        self._keeper.releasing.discard(self)
+        self._notify_end()
+        self._keeper.end_block(self)
+        if not self._term.loss_message:
+            self._break_cycles()
+        self._report_release(failure)
+        if self._shared_grant:  # This comes last, so that the observer hears of the heir afterwards.
+            self._shared_grant.wake_heir()
 
     def _release_in_store(self, began: float, first_try: Outcome) -> PawlError | None:
         """Return the error if the lease was valid, and the server never confirmed its release."""

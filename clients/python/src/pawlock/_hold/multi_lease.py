@@ -9,7 +9,7 @@ from .._aio.tasks import ReleasePlan
 from .._callers.task_leases import Owner
 from .._errors import LockLostError, PawlError, UnavailableError
 from .._runtime import clock, fanout
-from .held import Held
+from .held import Held, give_back
 from .lease import Lease
 from .lost_event import LostEvent
 
@@ -79,15 +79,18 @@ class MultiLease(Held):
                     lease.release()
                 released.add(lease)
 
-        with ExitStack() as releases:  # It runs all its callbacks, even if a signal handler interrupts one.
+        try:
+            # Stop all leases before the first request. Otherwise, in an outage, one lease would expire while
+            # the release of another is retried, and finished work would count as lost.
             for lease in self:
-                releases.callback(release_once, lease)
-                # Stop all leases before the first request. Otherwise, in an outage, one lease would expire
-                # while the release of another is retried, and finished work would count as lost.
-                lease._stop_before_release()
+                lease._stop(to_release=True)
             fanout.for_each(release_once, reversed(self._leases.values()))
+        except BaseException:  # A signal handler has raised.
+            with ExitStack() as releases:  # It runs all its callbacks, even if another signal interrupts one.
+                for lease in self:
+                    releases.callback(release_once, lease)
+            raise
 
-        # Raise outside the ExitStack, which would drop the caller's own exception from __context__.
         if why := self._loss():
             raise LockLostError(why, key=self._lost_key())
 
@@ -148,8 +151,5 @@ def gather(
             on_success(held)
         return combined
     except BaseException:
-        unused = MultiLease(held, key_of_rows)
-        unused.allow_retry()
-        with suppress(LockLostError):
-            unused.release()
+        give_back(MultiLease(held, key_of_rows))
         raise

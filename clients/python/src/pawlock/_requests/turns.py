@@ -101,14 +101,11 @@ class _Queue:
             del waiters[head]
         return None
 
-    def admit_waiters(self, failure: UnavailableError | None) -> list[Turn]:
-        """Admit the turns that now fit, in order, and return them."""
-        admitted = []
+    def admit_waiters(self, failure: UnavailableError | None, to_wake: list[Turn]) -> None:
+        """Admit the turns that now fit, in order. Each is first added to to_wake, so no signal loses one."""
         while (head := self.head()) and head.fits(self):
-            del (self.urgent or self.waiting)[head]
+            to_wake.append(head)
             head.admit(self, failure)
-            admitted.append(head)
-        return admitted
 
 
 class Turn:
@@ -177,6 +174,14 @@ class Turn:
 
     def leave(self, failure: UnavailableError | None = None) -> None:
         """Leave the queue, and wake the turns that now fit. Calling it twice is safe."""
+        to_wake: list[Turn] = []
+        try:
+            self._leave(failure, to_wake)
+        except BaseException:  # A signal handler has raised, and nobody else would wake the next turns.
+            self._leave(failure, to_wake)
+            raise
+
+    def _leave(self, failure: UnavailableError | None, to_wake: list[Turn]) -> None:
         if self._queue is None:
             return
 
@@ -189,12 +194,14 @@ class Turn:
             elif failure is None:
                 queue.answers += 1
 
-            admitted = queue.admit_waiters(failure) if queue.urgent or queue.waiting else []
+            if queue.urgent or queue.waiting:
+                queue.admit_waiters(failure, to_wake)
             if not queue.going and self._queues.get(self._name) is queue:
                 del self._queues[self._name]
 
-        for turn in admitted:
-            turn.wake()
+        for turn in to_wake:
+            if turn.came:
+                turn.wake()
 
     # The other turns of the queue call these four.
 
@@ -205,8 +212,11 @@ class Turn:
         return sum(queue.going.values()) <= self._room
 
     def admit(self, queue: _Queue, failure_ahead: UnavailableError | None) -> None:
-        queue.going[self] = self._weight
         self.failure_ahead = str(failure_ahead or "")
+
+        # A signal handler can't run between these lines, because they call no function.
+        del (queue.urgent if self._urgent else queue.waiting)[self]
+        queue.going[self] = self._weight
         self.came = True
 
     def wake(self) -> None:

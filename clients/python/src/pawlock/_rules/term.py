@@ -53,8 +53,6 @@ class Term:
         self.loss_reason = reason
         return True
 
-    def stop(self) -> bool:
-        """Record that the work has ended, and report whether that is news."""
-        is_first = not self.released
+    def stop(self) -> None:
+        """Record that the work has ended."""
         self.released = True
-        return is_first

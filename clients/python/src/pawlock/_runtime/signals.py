@@ -6,6 +6,10 @@ OSError and so looks like a failed request. Retrying that request would defeat t
 The handler must be a plain function that stays installed. If it is a functools.partial, or uninstalls
 itself, the client mistakes its exception for a network error, and retries.
 
+Python runs a handler when a function begins, when a call into C returns, and at the end of a loop. From a
+grant to the end of __enter__, and throughout a release, an except clause therefore undoes or finishes the
+work. No clause can catch an exception at the very start of __exit__ or release: see _callers/exits.py.
+
 If a handler's exception interrupts a release, the client first sends that release once more. On a
 frozen store, that delays the exception by about a second.
 """
