@@ -7,6 +7,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
+from stage import eventually
 from test_exits import TimeLimit, raise_on_next_call
 
 from pawlock import LockLostError, MemoryClient, PawlError, current_lease
@@ -96,6 +97,7 @@ class CurrentLease(unittest.IsolatedAsyncioTestCase):
         with self.assertRaises(TimeLimit), self.lock:
             sys.settrace(raise_on_next_call)
         self.assertIsNone(found())
+        eventually(lambda: not self.client._session.keeper().blocks)
 
     async def test_a_task_of_a_decorated_function_has_its_lease_only_until_the_release(self):
         async def look():

@@ -2,11 +2,12 @@
 
 import contextvars
 import functools
+import gc
 import itertools
 import json
 import sys
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent import futures
 from pathlib import Path
 from unittest import mock
 
@@ -40,8 +41,10 @@ class Signal:
     def disarm(self, *_):
         sys.setprofile(None)
 
-    def _profile(self, frame, event, _):
+    def _profile(self, frame, event, function):
         if event not in ("call", "c_return"):
+            return
+        if event == "c_return" and function.__name__ == "__enter__":  # No code could release that mutex.
             return
         code = frame.f_code
         # Of the standard library, only the methods count that end or begin a with block of the package.
@@ -58,7 +61,9 @@ class Interrupts(Stage):
         self.patch("pawlock._acquire.claim.Claim._withdraw_later")
         self.patch("pawlock._sql.libraries.database_of", return_value=Database(begin_in_sqlite))
         self.patch("pawlock._runtime.timers.TICK", 0.02)
-        self.patch("sys.unraisablehook")  # Python drops an exception that interrupts a finalizer.
+        self.patch(
+            "sys.unraisablehook", lambda _: None
+        )  # Python drops an exception that interrupts a finalizer.
         self.patch("pawlock._requests.server.Server._exchange", self.exchange)
         self.patch("pawlock._transport.shared.SharedServer.connect")
         self.client = Client(self.url, observer=Observer(), ttl=3600)
@@ -70,6 +75,8 @@ class Interrupts(Stage):
         self.on_grant = lambda key: None
         self.where = {}  # where the signal has struck, by key
         self.errors = []  # A program may keep an exception, and with it the frames.
+        self.addCleanup(gc.collect)  # SQLite's connections must be closed in this thread.
+        self.addCleanup(self.errors.clear)
 
     def exchange(self, _connection, _pool, request, _timeout, _abort):
         """Play the store without a socket, because there are thousands of requests."""
@@ -114,12 +121,13 @@ class Interrupts(Stage):
             self.fail(f"a lock stays after a signal at {leftovers()}")
 
         self.on_grant = lambda key: None
-        threads = ThreadPoolExecutor(1)
+        threads = futures.ThreadPoolExecutor(1)
         self.addCleanup(threads.shutdown, wait=False)
         for key, where in self.where.items():
-            with self.subTest(f"the next caller after a signal at {where}"):
-                threads.submit(lambda key=key: self.multi(key).acquire().release()).result(HUNG)
-                threads.submit(lambda key=key: self.client.mutex(key).acquire().release()).result(HUNG)
+            for lock in self.multi(key), self.client.mutex(key):
+                next_caller = threads.submit(lambda lock=lock: lock.acquire().release())
+                self.assertTrue(futures.wait([next_caller], HUNG).done, f"it hangs after a signal at {where}")
+                next_caller.result()
 
     def multi(self, key, **options):
         return self.client.multi(self.client.mutex(key), self.client.mutex(key + "+"), **options)

@@ -146,10 +146,10 @@ def _once_hint(answer: dict[str, Any]) -> str:
     return ""
 
 
-def pause_of(answer: dict[str, Any] | None) -> Pause | None:
+def pause_of(answer: dict[str, Any]) -> Pause | None:
     """Return the pause of Redis that has delayed an acquire, or None."""
-    match answer:
-        case {"pause": {"began_ago_ms": int(ago), "lasts_ms": int(lasts)}, **others}:
-            is_default = others.get("pause_reason") not in (None, "explicit")
-            return Pause(ago / 1000, lasts / 1000, others.get("paused_ms", 0) / 1000, is_default)
+    match answer.get("pause"):
+        case {"began_ago_ms": int(ago), "lasts_ms": int(lasts)}:
+            is_default = answer.get("pause_reason") not in (None, "explicit")
+            return Pause(ago / 1000, lasts / 1000, answer.get("paused_ms", 0) / 1000, is_default)
     return None

@@ -239,7 +239,7 @@ class Server:
         self, op: str, key: str, what: str, sent: float, status: int, text: bytes, native: bool = False
     ) -> dict[str, Any]:
         answer = fields_of(text)
-        pause = pause_of(answer)
+        pause = pause_of(answer or {})
         if self.watch:
             self.watch.responded(op, sent, status, answer or {}, pause, native)
 
