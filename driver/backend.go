@@ -75,6 +75,10 @@ type Backend interface {
 	// Revoke asks the holder whose claim ID is id to release key: the holder's next Renew returns n in
 	// its grant. If n.Force is set, Revoke removes the claim immediately, and the holder finds n in
 	// its ErrLost. If id does not hold key, the error is [ErrLost]: the holder has changed.
+	//
+	// A notice replaces an earlier one for the same holder, but never another holder's unheard request:
+	// see [MaxNotices]. A request for a holder that has no notice may fail with [ErrNoticeLimit]
+	// instead. A forced release never does.
 	Revoke(ctx context.Context, key, id string, n Notice) error
 
 	// Inspect returns the holders of key, and then its waiters in order of arrival. If nobody holds the

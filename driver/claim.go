@@ -86,8 +86,10 @@ const (
 	MaxLabel = 512
 )
 
-// A store keeps at most MaxNotices notices for a key, each for Linger, or for the claim's TTL if
-// that is longer.
+// A store keeps a notice for Linger, or for the claim's TTL if that is longer. A release request is
+// unheard while its holder holds the key, and has not renewed since. The store never drops an unheard
+// request: if a key has MaxNotices of them, it may reject one for a further holder. Of the key's other
+// notices, it keeps the latest MaxNotices.
 const (
 	MaxNotices = 16
 	Linger     = time.Hour

@@ -18,10 +18,14 @@ var (
 	ErrClosed      = errors.New("the client is closed")        // the application closed the client: no more requests reach the store
 )
 
-// Final reports whether err is permanent, so that a retry can't help: [ErrUnsupported],
-// [ErrInvalid] or [ErrClosed]. The request had no effect.
+// ErrNoticeLimit means that a release request was not stored, because [MaxNotices] other holders of
+// the key have not heard theirs yet.
+var ErrNoticeLimit = errors.New("the store keeps only 16 release requests that their holders have not heard yet: ask again when those have renewed or released")
+
+// Final reports whether err is the store's last word, so that an automatic retry can't help:
+// [ErrUnsupported], [ErrInvalid], [ErrClosed] or [ErrNoticeLimit]. The request had no effect.
 func Final(err error) bool {
-	return errors.Is(err, ErrUnsupported) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrClosed)
+	return errors.Is(err, ErrUnsupported) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrClosed) || errors.Is(err, ErrNoticeLimit)
 }
 
 // A HeldError reports that other claims block the request. It matches [ErrHeld] with errors.Is.

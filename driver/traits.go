@@ -37,8 +37,8 @@ type Traits struct {
 	// requests. All those calls together count as one towards ConcurrentAttempts.
 	BatchesByKey bool
 
-	// AsksEveryHolder says that a release request is stored with its holder, so that [MaxNotices] does
-	// not limit how many holders of a key can be asked at once.
+	// AsksEveryHolder says that the store keeps a release request for each holder of a key, so that
+	// Revoke never returns [ErrNoticeLimit].
 	AsksEveryHolder bool
 
 	// MaxTTLHint names the setting that limits MaxTTL, and says what to do about it. Errors for a

@@ -72,12 +72,12 @@ func (r *revocation) step(ctx context.Context) error {
 		_, err := r.write(ctx, []clientv3.Cmp{unmodified(own)}, clientv3.OpDelete(own.key)) // delete only the key: the other program may have more keys on that lease
 		return err
 	}
-	return r.writeNotice(ctx, own)
+	return r.writeNotice(ctx, l, own)
 }
 
-// writeNotice stores the notice for the holder own, if own is unchanged. For a forced release, the
+// writeNotice stores the notice for own, a holder in l, if own is unchanged. For a forced release, the
 // same transaction deletes own's key.
-func (r *revocation) writeNotice(ctx context.Context, own *entry) error {
+func (r *revocation) writeNotice(ctx context.Context, l *line, own *entry) error {
 	b, key, n := r.backend, r.key, r.notice
 	old, err := ask(ctx, b, func(ctx context.Context, c connection) (*clientv3.GetResponse, error) {
 		return c.Get(ctx, b.names.notices(key), clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortDescend))
@@ -113,13 +113,37 @@ func (r *revocation) writeNotice(ctx context.Context, own *entry) error {
 		return b.checkRefusal(ctx, err, mine, func(kvs []*mvccpb.KeyValue) bool { return len(kvs) > 0 && kvs[0].Lease == int64(lease) })
 	}
 
-	// Revoke the leases of the notice that ours has replaced, and of those beyond the limit.
-	count := 1 // ours
-	for _, kv := range old.Kvs {
-		count++
-		if string(kv.Key) == mine || count > driver.MaxNotices {
-			b.endNotice(ctx, clientv3.LeaseID(kv.Lease)) // this deletes the old notice too, unless the write above has replaced it
-		}
+	for _, kv := range r.obsoleteNotices(l, old.Kvs) {
+		b.endNotice(ctx, clientv3.LeaseID(kv.Lease)) // this deletes the old notice too, unless the write above has replaced it
 	}
 	return nil
+}
+
+// obsoleteNotices returns those of old, the key's notices from newest to oldest, that are no longer
+// kept: the one that ours has replaced, and those beyond the latest [driver.MaxNotices] whose holders have
+// gone. etcd does not record whether a holder has heard a request, so each holder keeps its own.
+func (r *revocation) obsoleteNotices(l *line, old []*mvccpb.KeyValue) (obsolete []*mvccpb.KeyValue) {
+	ofHolders := make(map[string]bool)
+	for _, e := range l.entries {
+		ofHolders[r.names.notice(r.key, e.ID)] = e.Held && !e.Kept
+	}
+
+	mine := r.names.notice(r.key, r.notice.ID)
+	spare := 0
+	if r.notice.Force {
+		spare++ // ours
+	}
+	for _, kv := range old {
+		switch {
+		case string(kv.Key) == mine:
+			obsolete = append(obsolete, kv)
+		case ofHolders[string(kv.Key)]:
+		case kv.ModRevision > l.revision: // its holder may be too new for l
+		case spare < driver.MaxNotices:
+			spare++
+		default:
+			obsolete = append(obsolete, kv)
+		}
+	}
+	return obsolete
 }

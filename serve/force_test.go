@@ -66,3 +66,40 @@ func TestTheStoreRefusesARequestIfTheHolderChangesAfterTheServerHasLooked(t *tes
 		})
 	}
 }
+
+func TestARequestForWhichTheStoreHasNoRoomIsAConflict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHandler(t, memory.New(nil), nil)
+		for range 20 {
+			want(t, 200, h, "POST", "/v1/acquire", object{"key": "k", "shared": true})
+		}
+		last := want(t, 200, h, "GET", "/v1/lock?key=k", nil)["holders"].([]any)[19].(map[string]any)["holder"]
+
+		for begin, body := range map[string]object{"4 of 20 holders got no request": {"key": "k"}, "the holder was not asked": {"key": "k", "holders": []any{last}}} {
+			want(t, 409, h, "POST", "/v1/ask", object{"key": "k"})
+			got := want(t, 409, h, "POST", "/v1/ask", body)
+			if got["code"] != "notice_limit" || !strings.HasPrefix(got["error"].(string), `request release of "k": `+begin) {
+				t.Errorf("got %v, want notice_limit and %q", got, begin)
+			}
+		}
+		want(t, 200, h, "POST", "/v1/force-release", object{"key": "k", "holder": last})
+	})
+}
+
+func TestAnInvalidRequestOrForcedReleaseFailsWithoutTheStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &backendtest.Faulty{Backend: memory.New(nil)}
+		h := newHandler(t, b, nil)
+		b.Fail(context.DeadlineExceeded)
+		for _, path := range []string{"/v1/ask", "/v1/force-release"} {
+			for text, body := range map[string]object{
+				"Key is empty: name the resource to lock":    {"why": "please"},
+				"why has 513 bytes: at most 512 are allowed": {"key": "k", "why": strings.Repeat("x", 513)},
+			} {
+				if got := want(t, 400, h, "POST", path, body); got["error"] != text {
+					t.Errorf("%s: got %v, want %q", path, got, text)
+				}
+			}
+		}
+	})
+}

@@ -35,6 +35,8 @@ const (
 	codeNotDone  = "not_done" // nothing was done, and a retry may succeed
 	codeDenied   = "denied"   // the store does not permit the request to this server
 	codeFailed   = "failed"   // the outcome is unknown
+
+	codeNoticeLimit = "notice_limit" // too many holders have not heard an earlier release request
 )
 
 // codeOf returns the usual code of an error with this status.

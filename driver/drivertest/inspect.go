@@ -280,6 +280,43 @@ func revocation() []check {
 			s.b.drop(second.Claim)
 			s.a.take(s.a.writer(key))
 		}},
+		{"no_request_is_dropped", func(s *stage) {
+			key := s.key("k")
+			readers := make([]granted, driver.MaxNotices+3)
+			for i := range readers {
+				readers[i] = s.a.take(s.a.reader(key))
+			}
+			first, further := readers[:driver.MaxNotices], readers[driver.MaxNotices:]
+			send := func(h granted, force bool, what string) {
+				s.Helper()
+				if err := s.b.revoke(key, h.Grant.Holder, notice(force)); err != nil {
+					s.Fatalf("Revoke %s: %v", what, err)
+				}
+			}
+
+			for _, h := range first {
+				send(h, false, "within the limit")
+			}
+			err := s.b.revoke(key, further[0].Grant.Holder, notice(false))
+			mayReject := !s.traits.AsksEveryHolder
+			if rejected := mayReject && errors.Is(err, driver.ErrNoticeLimit); err != nil && !rejected {
+				s.Fatalf("Revoke beyond the limit: %v", err)
+			}
+			send(first[1], false, "of a holder that has a request")
+			send(further[2], true, "by force, at the limit")
+
+			s.a.drop(first[2].Claim)
+			send(further[0], false, "after a holder has released")
+			s.sleep(5 * time.Millisecond) // a store may tell the order of a request and a renewal by its clock
+			s.a.stillHolds(&first[3])
+			send(further[1], false, "after a holder has renewed")
+
+			for _, h := range slices.Concat(first[:2], first[3:], further[:2]) {
+				s.a.stillHolds(&h)
+				told(s, h.Grant.Notice, false, "the Renew of a holder that was asked")
+			}
+			told(s, s.lost(s.a.renew(&further[2]), "Renew of a claim that was ended by force").Notice, true, "the LostError")
+		}},
 		{"the_kept", func(s *stage) {
 			key := s.key("k")
 			a := s.a.take(s.a.mutex(key))

@@ -5,7 +5,7 @@
 // constant below.
 package lockstep
 
-// UpgradeAllPawlModulesTogetherV3 names the contract between the root module and the others. Raise
+// UpgradeAllPawlModulesTogetherV4 names the contract between the root module and the others. Raise
 // its number in each release that changes the meaning of package driver, or of an internal package
 // that another module imports.
-const UpgradeAllPawlModulesTogetherV3 = true
+const UpgradeAllPawlModulesTogetherV4 = true

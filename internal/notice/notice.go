@@ -4,6 +4,7 @@ package notice
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/pawlock/pawl/driver"
@@ -19,15 +20,61 @@ func Validate(key, why string) error {
 	return driver.ValidateKey(key)
 }
 
-// Send sends n concurrently to the holders of key with the given IDs, and returns one result for each
-// holder that it has sent n to. [driver.ErrLost] means that this holder has gone.
-//
-// On most stores it stops after the first [driver.MaxNotices]. A further notice would push an earlier
-// one out of the store, perhaps before its holder has seen it.
-func Send(ctx context.Context, b driver.Backend, key string, n driver.Notice, ids ...string) []error {
-	if !b.Traits().AsksEveryHolder {
-		ids = ids[:min(len(ids), driver.MaxNotices)]
+// Ask sends the release request n to holders of key, and returns how many it has reached. A holder that
+// has gone is no error. stored is the key's [driver.State].Notices. If the store has no room for some
+// requests, the error matches [driver.ErrNoticeLimit].
+func Ask(ctx context.Context, b driver.Backend, key string, n driver.Notice, holders []driver.Holder, stored []driver.Notice) (asked int, err error) {
+	gone := 0
+	for _, part := range Partition(holders, stored) {
+		for group := range slices.Chunk(part, driver.MaxNotices) {
+			results := Send(ctx, b, key, n, IDs(group)...)
+			asked += count(results, nil)
+			gone += count(results, driver.ErrLost)
+			if err := Failure(results); err != nil {
+				return asked, err
+			}
+			if Full(results) {
+				break
+			}
+		}
 	}
+
+	switch unasked := len(holders) - asked - gone; {
+	case unasked == 0:
+		return asked, nil
+	case len(holders) == 1:
+		return asked, fmt.Errorf("the holder was not asked, because %w", driver.ErrNoticeLimit)
+	default:
+		return asked, fmt.Errorf("%d of %d holders got no request, because %w", unasked, len(holders), driver.ErrNoticeLimit)
+	}
+}
+
+// Partition returns the holders that have none of the stored notices, and then the others. Ask them in
+// that order: a request that replaces a heard one takes up room again, but is never rejected.
+func Partition(holders []driver.Holder, stored []driver.Notice) [2][]driver.Holder {
+	var without, with []driver.Holder
+	for _, h := range holders {
+		if slices.ContainsFunc(stored, func(n driver.Notice) bool { return n.Holder == h.ID }) {
+			with = append(with, h)
+		} else {
+			without = append(without, h)
+		}
+	}
+	return [2][]driver.Holder{without, with}
+}
+
+// IDs returns the claim IDs of holders.
+func IDs(holders []driver.Holder) []string {
+	ids := make([]string, len(holders))
+	for i, h := range holders {
+		ids[i] = h.ID
+	}
+	return ids
+}
+
+// Send sends n concurrently to the holders of key with the given IDs, and returns one result for each.
+// [driver.ErrLost] means that this holder has gone.
+func Send(ctx context.Context, b driver.Backend, key string, n driver.Notice, ids ...string) []error {
 	if slices.ContainsFunc(ids, foreign) {
 		// A request about another program's holder is never retried, so it would fail on a connection
 		// that was closed while idle. A harmless read first makes the pool replace such a connection.
@@ -44,11 +91,23 @@ func Send(ctx context.Context, b driver.Backend, key string, n driver.Notice, id
 // Failure returns the first of results that is an error of the store, or nil.
 func Failure(results []error) error {
 	for _, err := range results {
-		if err != nil && !errors.Is(err, driver.ErrLost) {
+		if err != nil && !errors.Is(err, driver.ErrLost) && !errors.Is(err, driver.ErrNoticeLimit) {
 			return err
 		}
 	}
 	return nil
+}
+
+// Full reports whether the store had no room for one of the requests that have these results.
+func Full(results []error) bool { return count(results, driver.ErrNoticeLimit) > 0 }
+
+func count(results []error, kind error) (n int) {
+	for _, err := range results {
+		if errors.Is(err, kind) {
+			n++
+		}
+	}
+	return n
 }
 
 func foreign(id string) bool {

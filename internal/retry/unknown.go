@@ -25,7 +25,7 @@ func (u unknown) Error() string {
 
 func (u unknown) Is(target error) bool {
 	switch target {
-	case driver.ErrRefused, driver.ErrUnsupported, driver.ErrInvalid, driver.ErrClosed:
+	case driver.ErrRefused, driver.ErrUnsupported, driver.ErrInvalid, driver.ErrClosed, driver.ErrNoticeLimit:
 		return false
 	}
 	return errors.Is(u.err, target)

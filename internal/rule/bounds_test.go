@@ -59,21 +59,41 @@ func TestNoticesAreBounded(t *testing.T) {
 	const many = 3 * driver.MaxNotices
 	for i := range many {
 		id := fmt.Sprint(i)
-		take(t, l, id, now)
+		c := take(t, l, id, now)
 		for range 2 { // the second notice replaces the first
 			if err := l.Revoke(id, driver.Notice{Why: id}, now); err != nil {
 				t.Fatalf("Revoke: %v", err)
 			}
 		}
+		if _, err := l.Renew(c, now); err != nil {
+			t.Fatalf("Renew: %v", err)
+		}
 	}
+	const kept = driver.MaxNotices + 1 // the last request was still unheard when it was stored
 	st := l.Inspect(0, now)
-	if len(st.Notices) != driver.MaxNotices {
-		t.Fatalf("after %d revocations: got %d notices, want %d", many, len(st.Notices), driver.MaxNotices)
+	if len(st.Notices) != kept {
+		t.Fatalf("after %d revocations: got %d notices, want %d", many, len(st.Notices), kept)
 	}
 	for i, n := range st.Notices {
-		if want := fmt.Sprint(many - driver.MaxNotices + i); n.Why != want || !n.At.Equal(now.Wall) {
+		if want := fmt.Sprint(many - kept + i); n.Why != want || !n.At.Equal(now.Wall) {
 			t.Errorf("notice %d: got %+v, want that of %s, at %v", i, n, want, now.Wall)
 		}
+	}
+}
+
+func TestForcedReleasesPushOutNoUnheardRequest(t *testing.T) {
+	now := rule.Instant{Wall: time.Unix(1e9, 0)}
+	l, asked := holding(t, "asked", now)
+	if err := l.Revoke(asked.ID, driver.Notice{Why: "please"}, now); err != nil {
+		t.Fatalf("Revoke: %v", err)
+	}
+	for i := range 2 * driver.MaxNotices {
+		if err := l.Revoke(take(t, l, fmt.Sprint(i), now).ID, driver.Notice{Force: true}, now); err != nil {
+			t.Fatalf("Revoke by force: %v", err)
+		}
+	}
+	if g, err := l.Renew(asked, now); err != nil || g.Notice == nil || len(l.Notices) != driver.MaxNotices+1 {
+		t.Errorf("got %v, the notice %v and %d in all, want the request beside %d forced releases", err, g.Notice, len(l.Notices), driver.MaxNotices)
 	}
 }
 

@@ -39,6 +39,7 @@ type LeftNotice struct {
 	ID      string
 	Notice  driver.Notice
 	Expires time.Duration
+	Heard   bool // the response to a renewal has carried it
 }
 
 // An Instant is a point in time, read from both a monotonic clock and the wall clock.
@@ -124,6 +125,9 @@ func (l *Line) Renew(c driver.Claim, now Instant) (driver.Grant, error) {
 		return driver.Grant{}, l.lost(c.ID)
 	}
 
+	if i := l.findNotice(c.ID); i >= 0 {
+		l.Notices[i].Heard = true
+	}
 	l.Last = max(l.Last, c.Floor)
 	return l.restart(e, c, now), nil
 }
@@ -165,16 +169,47 @@ func (l *Line) Revoke(id string, n driver.Notice, now Instant) error {
 	if i < 0 || !l.Entries[i].Held {
 		return l.lost(id)
 	}
+	needsRoom := !n.Force && l.findNotice(id) < 0
+	if needsRoom && l.countUnheard() >= driver.MaxNotices {
+		return driver.ErrNoticeLimit
+	}
+
 	n.At = now.Wall
 	l.Notices = slices.DeleteFunc(l.Notices, func(n LeftNotice) bool { return n.ID == id })
-	if len(l.Notices) >= driver.MaxNotices {
-		l.Notices = slices.Delete(l.Notices, 0, len(l.Notices)-driver.MaxNotices+1)
-	}
 	l.Notices = append(l.Notices, LeftNotice{ID: id, Notice: n, Expires: now.Clock + max(driver.Linger, l.Entries[i].Claim.TTL)})
 	if n.Force {
 		l.Entries = slices.Delete(l.Entries, i, i+1)
 	}
+	l.dropOldNotices()
 	return nil
+}
+
+// dropOldNotices keeps the unheard requests, and the latest [driver.MaxNotices] other notices. A
+// heard request thus stays for a while, in case the response that carried it was lost.
+func (l *Line) dropOldNotices() {
+	excess := len(l.Notices) - l.countUnheard() - driver.MaxNotices
+	for range excess {
+		oldest := slices.IndexFunc(l.Notices, func(n LeftNotice) bool { return !l.unheard(n) })
+		l.Notices = slices.Delete(l.Notices, oldest, oldest+1)
+	}
+}
+
+func (l *Line) countUnheard() (count int) {
+	for _, n := range l.Notices {
+		if l.unheard(n) {
+			count++
+		}
+	}
+	return count
+}
+
+// unheard reports whether n is a release request that its holder's next renewal has yet to carry.
+func (l *Line) unheard(n LeftNotice) bool {
+	if n.Notice.Force || n.Heard {
+		return false
+	}
+	i := l.find(n.ID)
+	return i >= 0 && l.Entries[i].Held && !l.Entries[i].Kept
 }
 
 // Inspect returns the holders and the waiters. See [Backend.Inspect].
@@ -356,13 +391,14 @@ func (l *Line) lost(id string) *driver.LostError {
 }
 
 func (l *Line) notice(id string) *driver.Notice {
-	for i := range l.Notices {
-		if l.Notices[i].ID == id {
-			n := l.Notices[i].Notice
-			return &n
-		}
+	if i := l.findNotice(id); i >= 0 {
+		return new(l.Notices[i].Notice)
 	}
 	return nil
+}
+
+func (l *Line) findNotice(id string) int {
+	return slices.IndexFunc(l.Notices, func(n LeftNotice) bool { return n.ID == id })
 }
 
 func (l *Line) find(id string) int {

@@ -1,6 +1,7 @@
 // Checks release requests, forced releases and the fields of errors: operating.mjs URL. Without a URL it uses a MemoryClient.
 import assert from "node:assert/strict";
 import { argv } from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { Client, DeadlockError, LockHeldError, LockLostError, MemoryClient } from "pawlock";
 
@@ -21,6 +22,24 @@ for (const lease of leases) {
   await lease.release();
 }
 await client.askRelease("slots", "ü".repeat(256));
+
+// No request is dropped unheard. The store rejects further ones, until the first holders have renewed.
+const pool = [];
+while (pool.length < 20) pool.push(await client.semaphore("pool", 20).acquire());
+for (let attempt = 0; attempt < 2; attempt++) {
+  await assert.rejects(client.askRelease("pool", "a rebuild"), {
+    name: "PawlError", key: "pool", message: /request release of "pool": 4 of 20 holders got no request, because the store keeps only 16 release/,
+  });
+}
+await sleep(5); // Redis can't order a request and a renewal within one millisecond.
+for (const lease of pool) await lease.renew();
+assert.equal(pool.filter(({ notice }) => notice).length, 16);
+await client.askRelease("pool", "now");
+for (const lease of pool) {
+  await lease.renew();
+  assert.equal(lease.notice.why, "now");
+  await lease.release();
+}
 
 // A forced release hits only the named holder.
 const lock = client.mutex("seat/2", { waitMs: 0 });

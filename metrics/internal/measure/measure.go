@@ -231,7 +231,7 @@ func (b *backend) answered(op string, began time.Time, err error) {
 	took := time.Since(began)
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, driver.ErrClosed):
-	case err == nil, errors.Is(err, driver.ErrHeld), errors.Is(err, driver.ErrLost), errors.Is(err, driver.ErrUnsupported), errors.Is(err, driver.ErrInvalid):
+	case err == nil, errors.Is(err, driver.ErrHeld), errors.Is(err, driver.ErrLost), driver.Final(err):
 		b.done(op, took, true)
 	default:
 		b.done(op, took, false)

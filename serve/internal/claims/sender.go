@@ -271,10 +271,10 @@ func (s *Sender) Holder(ctx context.Context, key string, q driver.Query) (*drive
 	return &state.Holders[0], nil
 }
 
-// Notify is [notice.Send] with a timeout.
-func (s *Sender) Notify(ctx context.Context, key string, n driver.Notice, ids []string) ([]error, error) {
-	return request(ctx, s, LookTimeout, func(ctx context.Context) ([]error, error) {
-		return notice.Send(ctx, s.backend, key, n, ids...), nil
+// AskRelease is [notice.Ask] with a timeout.
+func (s *Sender) AskRelease(ctx context.Context, key string, n driver.Notice, holders []driver.Holder, stored []driver.Notice) (asked int, err error) {
+	return request(ctx, s, LookTimeout, func(ctx context.Context) (int, error) {
+		return notice.Ask(ctx, s.backend, key, n, holders, stored)
 	})
 }
 

@@ -20,6 +20,8 @@ export interface Entry extends Size {
   done: boolean;
   /** The latest release request. */
   notice?: Notice;
+  /** True until a renewal has returned that request. */
+  unheard?: boolean;
 }
 
 /** Keeps a key's holders and waiters in order of arrival. An entry never overtakes a waiter that it would delay. */
