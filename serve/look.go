@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/pawlock/pawl/driver"
@@ -56,15 +57,25 @@ func (h *Handler) inspect(w http.ResponseWriter, r *http.Request, u user) {
 // maxWaitersShown is the most waiters that /v1/lock lists.
 const maxWaitersShown = 100
 
-// allHolders returns the state of key with up to maxClaims holders. The first read is short, because
-// some stores need a request for each waiter that they list.
+// allHolders returns the state of key with up to maxClaims holders, and at least the first
+// maxWaitersShown waiters. It reads no further than that needs, because some stores need a request for
+// each waiter that they list.
 func (h *Handler) allHolders(ctx context.Context, key string) (driver.State, error) {
 	s, err := h.client.Inspect(ctx, key)
-	mayHaveMore := len(s.Holders) >= maxWaitersShown && s.Holders[len(s.Holders)-1].Held
-	if err != nil || !mayHaveMore {
+	if err != nil || len(s.Holders) < maxWaitersShown {
 		return s, err
 	}
-	return h.sender.Inspect(ctx, key, driver.Query{Limit: maxClaims, AllowStale: true}, claims.LookTimeout)
+
+	var limit int
+	switch holders := slices.IndexFunc(s.Holders, func(c driver.Holder) bool { return !c.Held }); {
+	case holders < 0: // the read has not reached the queue
+		limit = maxClaims
+	case len(s.Holders)-holders < min(s.Waiting, maxWaitersShown): // the holders have left too little room for it
+		limit = holders + maxWaitersShown
+	default:
+		return s, nil
+	}
+	return h.sender.Inspect(ctx, key, driver.Query{Limit: limit, AllowStale: true}, claims.LookTimeout)
 }
 
 func (h *Handler) store(w http.ResponseWriter, _ *http.Request, u user) {

@@ -189,13 +189,18 @@ func TestAReasonIsShownAsTypedAndWhole(t *testing.T) {
 }
 
 func TestATooLongReasonIsRefusedAndNotCut(t *testing.T) {
-	s := start(t, memory.New(nil), serve.Operator)
-	s.hold(t, "deploy", "web-1:1", time.Hour)
-	p := s.open(t, "?key=deploy", 10, "400 (Bad Request)")
-	p.fill("Ask for release", "")
-	p.get("document.execCommand('insertText', false, 'x'.repeat(600))")
-	p.press("Ask for release")
-	p.see("The reason has 600 bytes: at most 512 are allowed.")
+	forEachAction(t, func(t *testing.T, action, done string) {
+		s := start(t, memory.New(nil), serve.Operator)
+		s.hold(t, "deploy", "web-1:1", time.Hour)
+		p := s.open(t, "?key=deploy", 10)
+		p.fill(action, "")
+		p.get("document.execCommand('insertText', false, 'é'.repeat(257))")
+		p.see("The reason has 514 bytes: at most 512 are allowed.")
+		p.until("document.querySelector('dialog [type=submit]').disabled")
+		p.keys(kb.Backspace)
+		p.press(action)
+		p.see(done)
+	})
 }
 
 func TestAReasonOfOnlySpacesIsRefused(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"iter"
+	"slices"
 	"testing"
 	"time"
 
@@ -59,6 +60,7 @@ func TestTheDialogSaysWhoGetsTheKeyAfterAForcedRelease(t *testing.T) {
 		want           string
 	}{
 		{"a writer behind two readers", 2, driver.Unlimited, driver.Unlimited, "next:1 is next in the queue, but keeps waiting, because web-2:1 still holds the key."},
+		{"an empty queue", 1, 1, 0, "Nobody is in the queue. The next client that asks gets the key immediately."},
 		{"a writer behind one reader", 1, driver.Unlimited, driver.Unlimited, granted},
 		{"a waiter for one slot", 3, 3, 1, granted},
 		{"a waiter for two slots", 6, 6, 2, "keeps waiting, because web-2:1, web-3:1, web-4:1, and 2 others still hold the key."},
@@ -74,6 +76,9 @@ func TestTheDialogSaysWhoGetsTheKeyAfterAForcedRelease(t *testing.T) {
 			p.fillRow("web-1:1", "Force release", "")
 			p.see(tt.want)
 			if tt.want != granted {
+				p.lacks("The next client in the queue")
+			}
+			if tt.holders > 1 && tt.want != granted {
 				p.lacks("immediately")
 			}
 		})
@@ -102,6 +107,131 @@ func TestARequestToManyHoldersSaysHowManyItHasReached(t *testing.T) {
 	if got := s.noticed(t, "pool"); len(got) != driver.MaxNotices {
 		t.Errorf("got requests for %v, want %d", got, driver.MaxNotices)
 	}
+}
+
+func TestARequestThatWouldPushOutAnUnheardOneIsRefused(t *testing.T) {
+	_, b := startRedis(t)
+	s := start(t, b, serve.Operator)
+	s.shareAll(t, "pool", 20, 20)
+	p := s.open(t, "?key=pool", 10, "409 (Conflict)")
+	p.fill("Ask all for release", "a rebuild"+kb.Enter)
+	p.see("only 16 could be asked")
+	p.until("document.querySelectorAll('.asked').length == 16")
+	asked := s.noticed(t, "pool")
+
+	for i := 17; i <= 20; i++ {
+		p.fillRow(fmt.Sprintf("web-%d:1", i), "Ask for release", "you too"+kb.Enter)
+		p.until("document.querySelector('dialog').innerText.includes('The holder was not asked, because the store keeps only 16 release requests')")
+		p.pictures("no-room")
+		p.press("Close")
+		p.until("!document.querySelector('dialog')")
+		p.see("The release request for pool was refused.")
+	}
+	if got := s.noticed(t, "pool"); !slices.Equal(got, asked) {
+		t.Errorf("got requests for %v, want the earlier ones, for %v", got, asked)
+	}
+
+	p.fillRow("web-1:1", "Force release", "it hangs"+kb.Enter)
+	p.see("Released by force.")
+	p.fillRow("web-17:1", "Ask for release", "you too"+kb.Enter)
+	p.see("Release requested. web-17:1 is notified")
+}
+
+func TestARequestFarDownTheQueueHasAVisibleResult(t *testing.T) {
+	s := start(t, memory.New(nil), serve.Operator)
+	s.shareAll(t, "pool", 120, 120)
+	p := s.open(t, "?key=pool", 10)
+	p.do(chromedp.EmulateViewport(1280, 800))
+	p.press("Show more holders")
+	p.fillRow("web-116:1", "Ask for release", "a rebuild"+kb.Enter)
+	p.see("Release requested. web-116:1 is notified")
+	for _, selector := range []string{".said", `tr:has(.who[title="web-116:1"]) .asked`} {
+		p.until(fmt.Sprintf("(box => box?.top >= 0 && box.bottom <= innerHeight)(document.querySelector(%q)?.getBoundingClientRect())", selector))
+	}
+	if got := p.get("[...document.querySelectorAll('.asked')].map(e => e.innerText)"); got != "release requested" {
+		t.Errorf("got the marks %q, want one", got)
+	}
+	p.pictures("far-down")
+}
+
+func TestTheTokenTellsApartHoldersWithOneLabel(t *testing.T) {
+	s := start(t, memory.New(nil), serve.Operator)
+	s.share(t, "pool", "web:1", 2)
+	s.share(t, "pool", "web:1", 2)
+	state, err := s.backend.Inspect(t.Context(), "pool", driver.Query{Limit: 2})
+	if err != nil {
+		t.Fatal(err)
+	}
+	first, second := state.Holders[0].Grant.Token, state.Holders[1].Grant.Token
+
+	p := s.open(t, "?key=pool", 10)
+	p.fillRow("web:1", "Force release", "it hangs")
+	p.see(fmt.Sprintf("Token\n%d", first))
+	p.see(fmt.Sprintf("web:1 (token %d) still holds the key.", second))
+	p.keys(kb.Enter)
+	p.see(fmt.Sprintf("web:1 (token %d) has held this key", second))
+	p.see(fmt.Sprintf("Released by force. web:1 (token %d) no longer has pool.", first))
+	p.see("ops took it by force from web:1 (a former holder): it hangs")
+	p.pictures("namesakes")
+}
+
+func TestTheDialogWarnsThatARunningJobCanRunAgain(t *testing.T) {
+	b := memory.New(nil)
+	s := start(t, b, serve.Operator)
+	s.hold(t, "report", "cron@web-1:1 every=24h", 22*time.Hour) // the label of pawl once
+	p := s.open(t, "?key=report", 10)
+	p.fill("Force release", "")
+	p.see("has not reported finishing. If you release its key, it can run a second time immediately.")
+	p.pictures("running-once")
+
+	// The store can't tell a running Once of a Go program from a mutex.
+	c, _ := pawl.New(b, nil)
+	defer c.Close()
+	p = s.open(t, "?key=nightly", 10)
+	_, err := c.Once("nightly", 24*time.Hour).Do(t.Context(), func(context.Context, *pawl.Lease) error {
+		p.fill("Force release", "")
+		p.see("If it is a job that runs once per period, that job can then run a second time.")
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.press("Cancel")
+	p.see("has ended.")
+	p.fill("Force release", "")
+	p.see("This job has ended. If you release its key, it can run a second time immediately.")
+}
+
+func TestManyHoldersHideNoWaiter(t *testing.T) {
+	_, redis := startRedis(t)
+	for _, b := range []driver.Backend{memory.New(nil), redis} {
+		t.Run(b.Traits().Name, func(t *testing.T) {
+			s := start(t, b, serve.Viewer)
+			s.shareAll(t, "pool", 99+5, 99)
+			p := s.open(t, "?key=pool", 1)
+			p.see("5 clients are waiting")
+			const want = "web-100:1,web-101:1,web-102:1,web-103:1,web-104:1"
+			if got := p.get("[...document.querySelectorAll('.waits .who')].map(e => e.innerText)"); got != want {
+				t.Errorf("got the waiters %s, want %s", got, want)
+			}
+			p.lacks("more waiting")
+		})
+	}
+}
+
+func TestEachClaimOfASemaphoreShowsItsWeight(t *testing.T) {
+	s := start(t, memory.New(nil), serve.Operator)
+	for _, weight := range []int{3, 1, 2} {
+		label := fmt.Sprintf("gpu-%d:1", weight)
+		s.ask(t, driver.Claim{Key: "gpus", ID: driver.NewIdentity(label).Next(), Label: label, Weight: weight, Capacity: 5, TTL: time.Hour, Queue: true})
+	}
+	const weights = "[...document.querySelectorAll('.weight')].map(e => e.innerText).join()"
+	p := s.open(t, "", 1)
+	p.until(weights + " == 'weight 3,weight 1'")
+	p.pictures("weights-list")
+	p.follow("gpus")
+	p.until(weights + " == 'weight 3,weight 1,weight 2'")
+	p.pictures("weights")
 }
 
 func TestOneHolderOfASemaphoreCanBeAskedAlone(t *testing.T) {
@@ -182,6 +312,29 @@ func TestTheListKeepsItsPlaceWhileALockIsOpen(t *testing.T) {
 	p.get(`document.getElementById("prefix").focus()`)
 	p.keys("order")
 	p.see("Showing the first 100")
+}
+
+func TestTheListKeepsItsPlaceAcrossAReload(t *testing.T) {
+	s := start(t, memory.New(nil), serve.Viewer)
+	for i := range 300 {
+		s.hold(t, fmt.Sprintf("order/%03d", i+1), "web:1", time.Hour)
+	}
+	p := s.open(t, "", 1)
+	p.see("in memory, read only") // this line arrives by itself, and moves the list down
+	for _, last := range []string{"order/200", "order/300"} {
+		p.press("Show 100 more")
+		p.see(last)
+	}
+	place := p.get(`(document.querySelector('a[title="order/240"]').scrollIntoView(), scrollY)`)
+
+	for _, back := range []func(){func() { p.get("history.back()") }, func() { p.follow("← All locks") }} {
+		p.follow("order/240")
+		p.see("has held this key")
+		p.do(chromedp.Reload())
+		p.see("in memory, read only")
+		back()
+		p.until("scrollY == " + place + " && document.activeElement.title == 'order/240'")
+	}
 }
 
 func TestAFinishedJobSaysWhenItBegan(t *testing.T) {

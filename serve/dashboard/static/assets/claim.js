@@ -70,6 +70,9 @@ export function Who({ claim }) {
 		: name}</bdi>${claim.foreign ? html`<span class="more">not a pawl lock</span>` : html`<${Fields} label=${claim.label}/>`}`;
 }
 
+// Weight says how many of a semaphore's slots a claim takes, or waits for.
+export const Weight = ({ claim }) => claim.weight > 0 && html`<span class="more weight">weight ${claim.weight.toLocaleString("en")}</span>`;
+
 // Age says for how long a claim has been there. Of a job that has ended, that is when it began.
 export function Age({ claim, ms }) {
 	if (ms == null) return null;

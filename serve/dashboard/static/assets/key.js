@@ -1,10 +1,11 @@
 // The page of one key: who holds it, who waits, and why it is stuck.
 import { html, useEffect, useRef, useState } from "./preact.js";
-import { Age, age, count, Fields, late, Left, left, modeOf, nameIn, nameOf, span, taken, Who } from "./claim.js";
+import { Age, age, count, Fields, late, Left, left, modeOf, nameIn, nameOf, span, taken, Weight, Who } from "./claim.js";
 import { ask, explain, link, visible } from "./live.js";
 import { mayStillWork, Pause, whenGranted } from "./pause.js";
 
 const rows = 100; // holders are drawn at once, and named in one request
+const longestReason = 512; // in bytes
 
 export function Key({ where, live, role, result, say }) {
 	const { page, now, stale, problem } = live;
@@ -12,7 +13,7 @@ export function Key({ where, live, role, result, say }) {
 	const sending = result?.kind == "busy" && !dialog;
 	const operator = role == "operator";
 	const acts = operator && !stale && !sending;
-	const asked = page ? page.holders.filter(hears) : [];
+	const asked = page ? page.holders.filter(hears).sort((a, b) => isAsked(a, page) - isAsked(b, page)) : [];
 	const act = (force, holders) => event => open({ force, holders, opener: event.currentTarget });
 	const close = () => {
 		open(null);
@@ -21,7 +22,7 @@ export function Key({ where, live, role, result, say }) {
 	return html`
 		<p><a href=${link({ ...where, key: "" })}>← All locks</a></p>
 		<h2 id="title" tabindex="-1" class="key"><bdi>${visible(where.key)}</bdi></h2>
-		<p role="status" class="said ${result?.kind}">${result && html`<span class="soft">${new Date(result.at).toLocaleTimeString()}</span> ${result.text}`}</p>
+		<p role="status" class="said ${result?.kind}">${result && html`<span class="soft">${new Date(result.at).toLocaleTimeString()}</span> ${result.text(page)}`}</p>
 		${!stale && html`<${Pause} page=${page}/>`}
 		${!page ? !problem && html`<section class="card"><p class="empty">Loading…</p></section>` : html`
 			<div class="why">${(stale ? lastKnown(page) : why(page, now)).map(text => html`<p>${text}</p>`)}
@@ -31,7 +32,7 @@ export function Key({ where, live, role, result, say }) {
 			${page.holders.length + page.waiters.length > 0 && html`<section class="card">
 				<${Queue} page=${page} now=${now} stale=${stale} act=${acts && act}/>
 			</section>`}
-			${page.notices.length > 0 && html`<section class="card"><${Notices} notices=${page.notices} holders=${page.holders}/></section>`}`}
+			${page.notices.length > 0 && html`<section class="card"><${Notices} page=${page}/></section>`}`}
 		${dialog && html`<${Dialog} name=${where.key} ...${dialog} live=${live} say=${say} close=${close}/>`}`;
 }
 
@@ -39,7 +40,19 @@ export function Key({ where, live, role, result, say }) {
 const deaf = claim => claim.kind == "terraform" || claim.kind == "fleetlock";
 const hears = claim => !claim.foreign && !deaf(claim) && !claim.done;
 
-const namesOf = holders => holders.length == 1 ? nameOf(holders[0]) : count(holders.length, "client");
+const isAsked = (claim, { notices }) => notices.some(n => !n.force && n.holder == claim.holder);
+
+// hasNamesake reports whether the page shows the name for a holder other than this one, present or past.
+const hasNamesake = (name, { holder }, page) => page?.holders.some(c => c.holder != holder && nameOf(c) == name)
+	|| page?.notices.some(n => n.holder != holder && nameIn(n) == name);
+
+// uniqueName returns a holder's name, and adds its token if the name alone is ambiguous.
+function uniqueName(claim, page) {
+	const name = nameOf(claim);
+	return claim.token > 0 && hasNamesake(name, claim, page) ? `${name} (token ${claim.token})` : name;
+}
+
+const namesOf = (holders, page) => holders.length == 1 ? uniqueName(holders[0], page) : count(holders.length, "client");
 
 // lastKnown stands in for why while the page has no news.
 function lastKnown({ holders }) {
@@ -68,7 +81,7 @@ function why(page, now) {
 	}
 	// Of several holders, one that is in trouble tells more.
 	const holder = holders.find(c => c.foreign || late(c, left(c, page, now))) || holders.find(c => !c.done) || holders[0];
-	const name = nameOf(holder), held = age(holder, page, now), rest = left(holder, page, now), many = holders.length > 1;
+	const name = uniqueName(holder, page), held = age(holder, page, now), rest = left(holder, page, now), many = holders.length > 1;
 	const said = [many ? `${page.more ? "At least " : ""}${holders.length} ${holder.slots ? "clients" : "readers"} share this key.` : holder.done ? `The job run by ${name} has ended.` : `${name} ${held == null ? "holds this key" : `has held this key for ${span(held)}`}.`];
 	if (holders[0].slots) said[0] += ` It is a semaphore, and ${modeOf(holders, page.more)} slots are taken.`;
 	if (holder.foreign) {
@@ -100,7 +113,7 @@ function Queue({ page, now, stale, act }) {
 		const since = age(claim, page, now), rest = left(claim, page, now);
 		return html`<tr role="row" key=${claim.holder} class=${place ? "waits" : claim.done ? "done" : late(claim, rest) ? "holds late" : "holds"}>
 			<td role="cell" class="place">${place || (claim.done ? "ended" : stale ? "held" : "holds")}</td>
-			<td role="cell" class="client"><${Who} claim=${claim}/></td>
+			<td role="cell" class="client"><${Who} claim=${claim}/><${Weight} claim=${claim}/>${isAsked(claim, page) && html`<span class="more asked">release requested</span>`}</td>
 			<td aria-hidden="true" class="picture"><${Bar} past=${since == null ? 1 : since / past} rest=${place ? 0 : rest == null ? 1 : rest / lease}/></td>
 			<td role="cell" class="age"><${Age} claim=${claim} ms=${since}/></td>
 			<td role="cell" class="left">${!place && html`<span class="narrow">${claim.done ? "job " : "lease left: "}</span><${Left} claim=${claim} ms=${rest}/>`}</td>
@@ -139,16 +152,18 @@ function Bar({ past, rest }) {
 	</svg>`;
 }
 
-function Notices({ notices, holders }) {
+function Notices({ page }) {
+	const { notices, holders } = page;
 	const who = n => {
 		const holder = holders.find(c => c.holder == n.holder);
-		return html`<bdi>${holder ? nameOf(holder) : nameIn(n)}</bdi>`;
+		if (holder) return html`<bdi>${uniqueName(holder, page)}</bdi>`;
+		return html`<bdi>${nameIn(n)}</bdi>${holders.some(c => nameOf(c) == nameIn(n)) && " (a former holder)"}`;
 	};
 	return html`<h3>The latest request or forced release for each holder</h3><ul class="events">${notices.slice().reverse().map(n => html`<li>
 		<span class="soft">${new Date(n.at).toLocaleTimeString()}</span>
 		<span><bdi>${n.by}</bdi> ${n.force ? html`<b class="bad">took it by force</b> from ${who(n)}` : html`asked ${who(n)} for release`}${n.why && html`: <bdi>${n.why}</bdi>`}</span>
 	</li>`)}</ul>
-	<p class="foot">The store keeps one line for each of at most 16 holders, usually for an hour. A new action replaces that holder's line.</p>`;
+	<p class="foot">The store keeps each request that its holder has not heard yet, and the latest 16 other lines, usually for an hour. A new action replaces that holder's line.</p>`;
 }
 
 // Dialog asks holders for release, or forces one. The request names the holders that the dialog
@@ -162,7 +177,7 @@ function Dialog({ name: key, force, holders: wanted, live, say, close }) {
 	useEffect(() => box.current.showModal(), []);
 
 	const [holder] = holders, action = force ? "Force release" : "Ask for release";
-	const obstacle = obstacleTo(holders, live);
+	const obstacle = obstacleTo(holders, live) || tooLong(why);
 	const type = ({ target }) => {
 		target.setCustomValidity(target.value.trim() ? "" : "Give a reason that is more than spaces.");
 		setWhy(target.value);
@@ -172,23 +187,24 @@ function Dialog({ name: key, force, holders: wanted, live, say, close }) {
 	const send = async event => {
 		event.preventDefault();
 		if (busy || obstacle) return;
-		const subject = html`<bdi class="key">${visible(key)}</bdi>`, names = html`<bdi>${namesOf(wanted)}</bdi>`;
+		const subject = html`<bdi class="key">${visible(key)}</bdi>`, names = page => html`<bdi>${namesOf(wanted, page)}</bdi>`;
 		const request = html`${force ? "The forced release" : "The release request"} for ${subject}`;
 		setBusy(true);
 		fail("");
-		say("busy", html`${request} was sent, and can't be cancelled. Waiting for the result…`);
+		say("busy", () => html`${request} was sent, and can't be cancelled. Waiting for the result…`);
 		try {
 			const { asked } = await (force ? ask("v1/force-release", { key, holder: holder.holder, why }) : ask("v1/ask", { key, holders: holders.map(c => c.holder), why }));
-			const notified = wanted.length == 1 ? names : asked == wanted.length ? html`Each of the ${names}` : html`Of the ${names}, only ${asked} could be asked. Each of those`;
-			say("good", force ? html`Released by force. ${names} no longer has ${subject}.`
-				: html`Release requested. ${notified} is notified at its next renewal of ${subject}.`);
+			const notified = page => wanted.length == 1 ? names(page) : asked == wanted.length ? html`Each of the ${names(page)}` : html`Of the ${names(page)}, only ${asked} could be asked. Each of those`;
+			const partly = !force && asked < wanted.length;
+			say(partly ? "partly" : "good", page => force ? html`Released by force. ${names(page)} no longer has ${subject}.`
+				: html`Release requested. ${notified(page)} is notified at its next renewal of ${subject}.${partly && " If the others still hold the key then, ask again."}`);
 			if (!box.current?.open) return;
 			box.current.close();
 			if (force) document.getElementById("title").focus(); // the button will go with the holder
 		} catch (error) {
 			const refused = error.status < 500;
-			const text = error.status == 409 ? "The holder has changed. Nothing was done." : explain(error);
-			say("failed", html`${request} ${refused ? "was refused" : "is not confirmed"}. ${text}`);
+			const text = error.code == "holder_changed" ? "The holder has changed. Nothing was done." : explain(error);
+			say("failed", () => html`${request} ${refused ? "was refused" : "is not confirmed"}. ${text}`);
 			fail(error.status ? text : `${text} The request may have been carried out.`);
 			setBusy(false);
 		}
@@ -200,13 +216,15 @@ function Dialog({ name: key, force, holders: wanted, live, say, close }) {
 				<dt>Key</dt><dd class="key"><bdi>${visible(key)}</bdi></dd>
 				${holders.map(c => html`<dt>Holder</dt><dd><bdi>${nameOf(c)}</bdi><${Fields} label=${c.label}/></dd>`)}
 				${holders.length == 1 && html`<dt>ID</dt><dd class="key">${holder.holder.slice(holder.holder.lastIndexOf("/") + 1)}</dd>`}
+				${holders.length == 1 && holder.token > 0 && html`<dt>Token</dt><dd class="key">${holder.token}</dd>`}
 			</dl>
 			<p>${holder.done ? `This job has ended. If you release its key, it can run a second time ${whenGranted(live.page, live.now)}.`
+				: force && holder.kind == "once" ? `This job runs once per period, and has not reported finishing. If you release its key, it can run a second time ${whenGranted(live.page, live.now)}. This run may keep working, and then only a fencing token stops its writes.`
 				: deaf(holder) ? `${afterForce(holder, live)} This holder is never notified, so make sure that it has stopped.`
 				: holder.foreign ? `${afterForce(holder, live)} This holder is never notified. If its program stores the same value for each holder, pawl can't tell this one from the next.`
-				: force ? `${afterForce(holder, live)} This holder may keep working, and then only a fencing token stops its writes.`
+				: force ? `${afterForce(holder, live)} This holder may keep working, and then only a fencing token stops its writes.${holder.shared ? "" : " If it is a job that runs once per period, that job can then run a second time."}`
 				: `${holders.length > 1 ? "Each" : "The"} holder is notified at its next renewal, and decides when to release.`}
-				${holders.length > 16 && " Most stores keep only 16 requests for a key, and then only the first 16 are asked. To reach every holder, run pawl request-release --wait."}</p>
+				${holders.length > 16 && " Most stores keep only 16 requests that their holders have not heard yet, and reject further ones. To reach every holder, run pawl request-release --wait."}</p>
 			<label for="reason">Reason (shown to the holder)</label>
 			<input id="reason" required autocomplete="off" readonly=${busy} value=${why} onInput=${type}/>
 			<p role="alert" class=${busy ? "soft" : "bad"}>${busy ? "The request was sent, and can't be cancelled. Waiting for the result…" : obstacle || failed}</p>
@@ -224,14 +242,20 @@ function afterForce(holder, { page, now }) {
 	if (others.length == page?.holders.length) return ""; // it has gone already, so nothing follows
 
 	const granted = `The next client in the queue gets the key ${whenGranted(page, now)}.`;
-	if (!others.length) return granted;
+	if (!others.length) return page.waiting ? granted : `Nobody is in the queue. The next client that asks gets the key ${whenGranted(page, now)}.`;
 
-	const named = others.slice(0, 3).map(nameOf).concat(others.length > 3 ? count(others.length - 3, "other") : []);
+	const named = others.slice(0, 3).map(c => uniqueName(c, page)).concat(others.length > 3 ? count(others.length - 3, "other") : []);
 	const stillHold = `${new Intl.ListFormat("en").format(named)} still ${others.length > 1 ? "hold" : "holds"}`;
 	if (!first) return `${stillHold} the key.`;
 
 	const hasRoom = first.shared && (!first.slots || taken([...others, first]) <= first.slots);
 	return hasRoom ? granted : `${nameOf(first)} is next in the queue, but keeps waiting, because ${stillHold} the key.`;
+}
+
+// tooLong says why the server would refuse a reason, or returns "".
+function tooLong(reason) {
+	const bytes = new TextEncoder().encode(reason).length;
+	return bytes > longestReason ? `The reason has ${bytes} bytes: at most ${longestReason} are allowed.` : "";
 }
 
 // obstacleTo says why no release of these holders is on offer, or returns "".

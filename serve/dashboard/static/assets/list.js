@@ -1,6 +1,6 @@
 // The table of the keys that are held.
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./preact.js";
-import { Age, age, count, hostOf, late, Left, left, modeOf, nameIn, nameOf, span, Who } from "./claim.js";
+import { Age, age, count, hostOf, late, Left, left, modeOf, nameIn, nameOf, span, Weight, Who } from "./claim.js";
 import { link, read, useLive, visible } from "./live.js";
 import { orderOf, remember, sorted } from "./order.js";
 import { mayStillWork, Pause } from "./pause.js";
@@ -10,7 +10,15 @@ const holdersShown = 5; // of one lock; its own page has the others
 const listedHolders = 1000; // Redis lists no more of one lock
 
 // Where the reader was when they opened a lock: the list's address, its number of rows, the scroll position and the key.
+// The tab's storage keeps it across a reload, unless the browser forbids that.
+const placeName = "place in " + location.pathname;
 let place = null;
+try { place = JSON.parse(sessionStorage.getItem(placeName)); } catch {}
+
+function setPlace(to) {
+	place = to;
+	try { sessionStorage.setItem(placeName, JSON.stringify(to)); } catch {}
+}
 
 // useSearch completes the list of all locks for a search. If that list is incomplete, the server
 // also scans the whole store for the keys that begin with the text.
@@ -44,11 +52,11 @@ export function List({ where, go, live: { page, now, stale, problem }, store }) 
 	useEffect(() => () => setMost(rows), [prefix, host]);
 	useLayoutEffect(() => {
 		if (!page || !returning || place != returning) return;
-		place = null;
+		setPlace(null);
 		[...document.links].find(a => new URL(a.href).searchParams.get("key") == returning.key)?.focus({ preventScroll: true });
 		scrollTo(0, returning.scroll);
 	}, [page]);
-	const leave = key => { place = { address, most, scroll: scrollY, key }; };
+	const leave = key => setPlace({ address, most, scroll: scrollY, key });
 
 	remember(page?.locks);
 	const locks = page && sorted(locksOf(page.locks, prefix, host), order);
@@ -119,6 +127,7 @@ function Lock({ lock, page, now, where, leave }) {
 	const inTrouble = c => late(c, left(c, page, now));
 	const chosen = [...lock.holders].sort((a, b) => inTrouble(b) - inTrouble(a)).slice(0, holdersShown);
 	const shown = lock.holders.filter(c => chosen.includes(c)), hidden = lock.holders.length - shown.length;
+	const weighted = lock.all.some(c => c.weight > 1);
 	const height = shown.length + (hidden > 0), to = link({ prefix: where.prefix, sort: where.sort, key: lock.key });
 	return html`<tbody role="rowgroup">
 		${shown.map((c, i) => {
@@ -127,7 +136,7 @@ function Lock({ lock, page, now, where, leave }) {
 				${i == 0 && html`
 					<td role="cell" rowspan=${height} class="key"><a href=${to} onClick=${() => leave(lock.key)} title=${visible(lock.key)}><bdi>${visible(lock.key)}</bdi></a></td>
 					<td role="cell" rowspan=${height} class="mode">${modeOf(lock.all, lock.all.length >= listedHolders)}</td>`}
-				<td role="cell" class="client"><${Who} claim=${c}/></td>
+				<td role="cell" class="client"><${Who} claim=${c}/>${weighted && html`<${Weight} claim=${c}/>`}</td>
 				<td role="cell" class="age"><${Age} claim=${c} ms=${held}/></td>
 				<td role="cell" class="left"><${Left} claim=${c} ms=${left(c, page, now)}/></td>
 				<td role="cell" class="token">${c.token > 0 && c.token}</td>

@@ -24,7 +24,7 @@ const absolute = url => new URL(url, location.origin + location.pathname);
 // refusal returns the error of a response. It has the server's own words.
 async function refusal(answer) {
 	const json = await answer.text().then(parse).catch(() => ({}));
-	return Object.assign(new Error(json.error || `the server responded with status ${answer.status}`), { status: answer.status });
+	return Object.assign(new Error(json.error || `the server responded with status ${answer.status}`), { status: answer.status, code: json.code });
 }
 
 // ask sends a request, a POST if there is a body. An error has no status if no response came.
