@@ -1,4 +1,4 @@
-# pawl serve on Redis: see docs/guides/http.md#compose.
+# pawl serve on Redis: see docs/guides/serve.md#compose.
 # The server has no healthcheck, because its image has no tool to send the request.
 services:
   redis:

@@ -1,4 +1,4 @@
-# Two copies of pawl serve: see docs/guides/http.md#kubernetes.
+# Two copies of pawl serve: see docs/guides/serve.md#kubernetes.
 #
 # The pods meet the restricted PodSecurity level, and their namespace reaches them at http://pawl:7295.
 # The probes need no login. /readyz waits up to 2 s for the store, and returns 503 if it is unavailable.

@@ -43,13 +43,52 @@ func change(t *testing.T, text string, pairs ...string) string {
 	return text
 }
 
-func TestTheFirstRequestOfTheDocument(t *testing.T) {
+func TestTheHTTPGuideShowsRealOutput(t *testing.T) {
 	t.Parallel()
 	testserver.Require(t, "curl", "curl")
-	command := change(t, blocks(t, "guides/http.md", "sh", "curl")[0], "http://localhost:7295", start(t, "file://"+t.TempDir()).URL)
-	out, err := exec.Command("sh", "-c", command).Output()
-	if err != nil || !regexp.MustCompile(`^{"key":"invoice/42","token":[0-9]+,"left_ms":29[0-9]+,"waited_ms":[0-9]+,"handle":"pawl1\.[^"]+"}\n$`).Match(out) {
-		t.Errorf("got %s and %v, want the answer that the document shows", out, err)
+	script := change(t, blocks(t, "guides/http.md", "sh", "post")[0], "http://localhost:7295", start(t, "file://"+t.TempDir()).URL)
+	got := output(t, exec.Command("sh", "-c", script))
+
+	shown := regexp.QuoteMeta(strings.TrimSpace(blocks(t, "guides/http.md", "text", "{")[0]))
+	want := regexp.MustCompile(`_ms":\d+|token":\d+`).ReplaceAllStringFunc(shown, func(field string) string {
+		return strings.TrimRight(field, "0123456789") + `\d+`
+	})
+	if !regexp.MustCompile("^" + strings.ReplaceAll(want, "…", ".+") + "$").MatchString(strings.TrimSpace(got)) {
+		t.Errorf("got\n%s\nwant the output that the guide shows", got)
+	}
+}
+
+func TestTheServeGuideShowsRealOutput(t *testing.T) {
+	t.Parallel()
+	testserver.Require(t, "curl", "curl", "openssl")
+	const page = "guides/serve.md"
+	dir := t.TempDir()
+	shell := func(script string) string {
+		cmd := exec.Command("sh", "-c", script)
+		cmd.Dir = dir
+		return strings.TrimSpace(output(t, cmd))
+	}
+	shell(blocks(t, page, "sh", "grep")[0])
+	shell("cat >rights <<'EOF'\n" + blocks(t, page, "text", "billing:")[0] + "EOF")
+	flags := change(t, blocks(t, page, "sh", "pawl serve")[0], "pawl serve --listen :7295", "", " users", " "+dir+"/users", " rights", " "+dir+"/rights")
+	request := change(t, blocks(t, page, "sh", "curl")[0], "http://localhost:7295", start(t, "mem://", strings.Fields(flags)...).URL)
+
+	if got, want := shell(request), strings.TrimSpace(blocks(t, page, "text", "{")[0]); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+	if got := shell(change(t, request, "deploy/shop", "invoice/42")); !strings.Contains(got, `"handle"`) {
+		t.Errorf("for an invoice: got %s, want a grant", got)
+	}
+}
+
+func TestTheMetricsGuideShowsTheOutputOfItsExample(t *testing.T) {
+	t.Parallel()
+	example, err := os.ReadFile("../../metrics/pawlprom/example_test.go")
+	must(t, err)
+	for line := range strings.Lines(blocks(t, "guides/metrics.md", "text", "pawl_")[0]) {
+		if !strings.Contains(string(example), "// "+line) {
+			t.Errorf("the example does not print %s", line)
+		}
 	}
 }
 
