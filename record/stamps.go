@@ -5,6 +5,10 @@ import (
 	"time"
 )
 
+// Stamps decide when a claim expires in a store without a precise clock. A cron job tries only once, and can't
+// watch a claim for a whole TTL, so clocks are needed. The servers' and the clients' clocks must both say that it
+// has expired, or one wrong server or client could expire live locks.
+
 // A stamp records when a claim's TTL was last restarted. Only that claim's own requests change
 // it, so a dead holder of a shared lock expires even while the other holders keep renewing.
 type stamp struct {

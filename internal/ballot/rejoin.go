@@ -7,7 +7,40 @@ import (
 )
 
 // A rejoin writes a held lock to a node that has lost it, or never granted it.
-// docs/internals/quorum.md states the rule, and proves that it is safe.
+// docs/internals/quorum.md has the rest of the protocol, and defines Q, T(A) and W(A).
+//
+//  1. While a node lacks the hold, or has a value that is too high to vote, each renewal carries a fresh floor F. F
+//     is the nodes' time. If the token is ahead of that, F increases from the token, half as fast as a clock. The
+//     token alone is not enough, because each attempt by a waiter raises the counter of a free node. Nodes accept
+//     any floor, so the time is that of the lower median clock, and never a token that the client has seen.
+//  2. When Q nodes have voted for that renewal, F is stored. From then on, values up to F vote. The client sends a
+//     rejoin with F to each node that lacks the hold.
+//  3. The node checks the deadline, its explicit quarantine and its evictions, as for an acquire. It rejects the
+//     rejoin if the key is held, or if it has a force-release notice for the nonce. It also rejects it if its
+//     counter, or its quarantine floor, has reached F. Otherwise it sets the counter to F, and writes the same
+//     nonce with its previous value, or else with the token.
+//  4. The rejoin is over at its deadline, because a duplicate may succeed even after a rejection. It is over
+//     immediately if it could not be sent, or if it has succeeded, because the counter F then rejects all
+//     duplicates. Only a renewal that begins after that gets the node's vote. If the outcome is unknown, the
+//     renewal first looks for the hold.
+//
+// No renewal succeeds after a later grant. Let B be a lease with a higher token than A. We show that each floor
+// that A stores is below T(B), without using a clock. That is true of the first, T(A). Assume that it is true of
+// all floors so far, and let Q nodes vote for a renewal with the floor F. One of them, n, is in W(B). Suppose that
+// A's hold at n came after B's, when the counter was at least T(B). It can't be from a rejoin, because the rejoin's
+// floor was below T(B), so it is a late grant. But then its value is above T(B), so above all stored floors, and it
+// does not vote. Hence A's hold came first, B's grant at n was above F, and F < T(B). That also shows that n voted
+// before it granted B, so no renewal that begins after B's grant can succeed.
+//
+// A release is final. A node can't tell a release from an expiry, so the client must order its requests. It sends
+// no rejoin after the hold has ended, and it releases a node only when that node's last rejoin is over. If the
+// process exits before that, a minority may keep the hold for a TTL. Another process knows nothing of these
+// rejoins, so a period, a shared server's claim and a resumed lease send no rejoin, and Detach waits until the last
+// one is over. A private server creates its handle at the grant. That handle stays valid, because the old value is
+// restored, and because it says "unknown" for a node that has not granted.
+//
+// A forced release is final. It succeeds when Q nodes have removed the hold. Each of them keeps a notice, and
+// rejects a rejoin. A node that loses the notice in a restart is kept from voting only by an explicit quarantine.
 
 // AllowRejoins enables rejoins. Call it only if all nodes support [Rejoin], and only this process
 // can release the lock. A node can't tell a release from an expiry, so a rejoin would undo a

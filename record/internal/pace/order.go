@@ -12,6 +12,8 @@ import "time"
 //   - For a weight above 1, they stop until it is granted or expires, as they do for a writer.
 //   - For one permit of a semaphore, they stop for yieldFor in each yieldEvery.
 //   - For a reader, they don't stop. It competes with the other readers as it does without a queue.
+//
+// Shares also return to strict order while a holder's renewal is late, and while S3 limits the key's writes.
 const (
 	passFor    = 500 * time.Millisecond
 	yieldFor   = 1500 * time.Millisecond

@@ -14,6 +14,11 @@ import (
 // A promoted master therefore names its predecessor in each greeting. The client passes that ID with its
 // requests, and the predecessor answers them with READONLY. The Redis library then closes
 // that connection, and the request is repeated on another.
+//
+// A shard can begin as the copy of another, so the rule is off on Cluster. A plain client can't see a sharding
+// proxy. It takes the old master for a shard if new connections reach it too, while the successor still answers for
+// its own roll. An address that leads to both by turns looks the same. Node's own client has one connection, and
+// needs no such rule.
 
 // formerLife is how long the client refuses a master after its successor has last named it. It covers
 // CUT_OFF in succession.lua. It ends, because an operator may switch the address back.
