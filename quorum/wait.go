@@ -20,6 +20,9 @@ const (
 // waiters that have lost most often would keep losing to newcomers.
 const maxGrowth = 5
 
+// A node's signal is only a hint, so a waiter also polls: at first every 50 to 150 ms, and later about once a
+// second.
+
 // Wait implements driver.Backend. It returns when the key may be free on a majority of the nodes.
 // All waiters for a key are woken at the same time, so Wait adds a random delay, which grows with
 // each attempt that another waiter won.
