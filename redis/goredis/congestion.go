@@ -10,7 +10,8 @@ import (
 
 // A congestion tells a gatherer when to hold back its requests to server. Without it, a slow server
 // keeps getting new connections, and their handshakes keep it from recovering. A small pool is no
-// substitute, because a busy, distant client would overload it.
+// substitute, because a busy, distant client would overload it. A fixed limit on connections would be
+// simpler too, but dead ones would take all of them.
 type congestion struct {
 	server single
 
