@@ -21,9 +21,6 @@ import (
 // [Claim].SingleUse is set. A client of package serve may retry an Acquire that long after its claim has
 // ended, and should get [ErrLost].
 //
-// The contract has no optional interface, because a wrapper would silently hide it. A backend declares its
-// capabilities in [Traits].
-//
 // Every parameter is an argument. A backend that wraps another passes on the whole [Claim] or [Query].
 type Backend interface {
 	// Acquire makes one attempt to get c granted. It never waits for other claims to free the key.

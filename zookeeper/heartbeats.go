@@ -11,6 +11,11 @@ import (
 // The leader expires sessions, by its own clock. A follower reports its clients' heartbeats only when
 // the leader polls it, twice per tick, and not when it forwards a request. If a follower fails, its
 // unreported heartbeats are lost, and the session may expire one timeout after the last reported one.
+//
+// The client therefore counts the session timeout from the last request on its connection that was answered at
+// least a tick before the renewal. If there is no such request, it counts from when it connected. It sends at least
+// ten requests per session timeout. If the server's tick is longer than the tick option, the client uses the
+// server's tick.
 type heartbeats struct {
 	mu   sync.Mutex
 	list []heartbeat // the heartbeats of the current connection, oldest first; guarded by mu

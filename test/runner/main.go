@@ -14,6 +14,8 @@
 // The runner prints the time of each package, and how much processor time it took. At the end it
 // lists the tests that skipped because the machine lacks a tool or a permission.
 //
+// The tests run with GOGC=400 and GOMEMLIMIT=2GiB, unless you set those variables. Benchmarks keep Go's defaults.
+//
 // Package testserver has the other limits of the budget. For each processor, it allows:
 //   - two parallel tests in a package whose TestMain calls testserver.Run, and else one, but fewer
 //     if the limit of open files is low;
