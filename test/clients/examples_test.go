@@ -39,6 +39,7 @@ func TestTheFastAPIExample(t *testing.T) {
 	t.Run("features", func(t *testing.T) { testExample(t, e) })
 	testFaults(t, e)
 	t.Run("mistakes", func(t *testing.T) { testFastAPIMistakes(t, e) })
+	t.Run("nested lock", func(t *testing.T) { testFastAPINestedLock(t, e) })
 	t.Run("hung job", func(t *testing.T) { testHungJob(t, e.edited(t, "HOLD_SECONDS = 60", "HOLD_SECONDS = 1")) })
 }
 

@@ -75,6 +75,8 @@ class Interrupts(Stage):
         self.on_grant = lambda key: None
         self.where = {}  # where the signal has struck, by key
         self.errors = []  # A program may keep an exception, and with it the frames.
+        gc.disable()  # A finalizer would shift the points, so that a sweep skips some.
+        self.addCleanup(gc.enable)
         self.addCleanup(gc.collect)  # SQLite's connections must be closed in this thread.
         self.addCleanup(self.errors.clear)
 
