@@ -50,7 +50,7 @@ func Ask(ctx context.Context, b driver.Backend, key string, n driver.Notice, hol
 }
 
 // Partition returns the holders that have none of the stored notices, and then the others. Ask them in
-// that order: a request that replaces a heard one takes up room again, but is never rejected.
+// that order: a request that replaces a heard one takes up room again, although it needs none.
 func Partition(holders []driver.Holder, stored []driver.Notice) [2][]driver.Holder {
 	var without, with []driver.Holder
 	for _, h := range holders {
