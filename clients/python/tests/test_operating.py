@@ -31,6 +31,17 @@ class OnAMemoryClient(unittest.IsolatedAsyncioTestCase):
                 self.assertTrue(lease.noticed.wait(HUNG))
                 self.assertEqual((lease.notice.by, lease.notice.why), ("ann", "a rebuild"))
 
+    def test_a_request_that_would_erase_an_unheard_one_is_refused(self):
+        leases = [self.client.semaphore(self.key, 20, ttl=3600).acquire() for _ in range(20)]
+        with self.assertRaisesRegex(pawlock.PawlError, "4 of 20 holders got no request") as refused:
+            self.client.ask_release(self.key, "a rebuild")
+        self.assertIs(type(refused.exception), pawlock.PawlError)  # An UnavailableError would be retried.
+        self.assertEqual(refused.exception.key, self.key)
+
+        for lease in leases:
+            lease.renew()
+        self.assertEqual(sum(lease.noticed.is_set() for lease in leases), 16)
+
     def test_a_forced_release_hits_only_the_named_holder(self):
         lease = self.lock.acquire()
         [holder] = self.lock.holders()
