@@ -8,15 +8,17 @@ services:
     restart: unless-stopped
   pawl:
     image: pawl
-    command: ["serve", "--listen", ":7295", "--users", "/run/secrets/users", "--operators", "billing"]
+    command: ["serve", "--listen", ":7295", "--users", "/run/secrets/users", "--rights", "/run/secrets/rights"]
     environment:
       PAWL_URL: redis://redis:6379
-    secrets: [users]
+    secrets: [users, rights]
     ports: ["127.0.0.1:7295:7295"]
     depends_on: [redis]
     restart: unless-stopped
 secrets:
   users:
     file: ./users
+  rights:
+    file: ./rights
 volumes:
   redis:

@@ -3,7 +3,7 @@
 # The pods meet the restricted PodSecurity level, and their namespace reaches them at http://pawl:7295.
 # The probes need no login. /readyz waits up to 2 s for the store, and returns 503 if it is unavailable.
 # It is no liveness probe, because a restart does not repair the store.
-# The server exits within 10 s of SIGTERM. It does not watch the users file: after you change the Secret,
+# The server exits within 10 s of SIGTERM. It does not watch its files: after you change the Secret,
 # run kubectl rollout restart deployment/pawl. It warns that others can read the secret files, because the
 # pod needs them readable by group 65532.
 apiVersion: apps/v1
@@ -25,7 +25,7 @@ spec:
       containers:
         - name: pawl
           image: registry.example.com/pawl:VERSION
-          args: ["serve", "--listen", ":7295", "--users", "/secret/users", "--operators", "billing", "--password-file", "/secret/password"]
+          args: ["serve", "--listen", ":7295", "--users", "/secret/users", "--rights", "/secret/rights", "--password-file", "/secret/password"]
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}

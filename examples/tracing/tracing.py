@@ -1,4 +1,4 @@
-"""An observer that adds OpenTelemetry spans for locks. See docs/guides/metrics.md#opentelemetry-traces."""
+"""An observer that adds OpenTelemetry spans for locks. See docs/guides/metrics.md#opentelemetry."""
 
 import time
 from typing import ClassVar

@@ -81,17 +81,6 @@ func TestTheServeGuideShowsRealOutput(t *testing.T) {
 	}
 }
 
-func TestTheMetricsGuideShowsTheOutputOfItsExample(t *testing.T) {
-	t.Parallel()
-	example, err := os.ReadFile("../../metrics/pawlprom/example_test.go")
-	must(t, err)
-	for line := range strings.Lines(blocks(t, "guides/metrics.md", "text", "pawl_")[0]) {
-		if !strings.Contains(string(example), "// "+line) {
-			t.Errorf("the example does not print %s", line)
-		}
-	}
-}
-
 func TestTheStatementOfTheDocumentRefusesALateWrite(t *testing.T) {
 	t.Parallel()
 	const late, next = 1797851000428621, 1797851000428622

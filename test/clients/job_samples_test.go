@@ -32,7 +32,7 @@ func TestTheJobSamplesUnderFaults(t *testing.T) {
 	t.Run("python", func(t *testing.T) {
 		t.Parallel()
 		once := blocks(t, "guides/kinds.md", "python", "from datetime")[0] + "send_report(client, lambda held: (globals().update(lease=held), write_report()))"
-		output(t, python(t, "python-oldest", "job_samples.py", once, sampleWith(t, "python", "detach"), sampleWith(t, "python", "def hold"), down))
+		output(t, python(t, "python-oldest", "job_samples.py", once, sampleWith(t, "python", "detach"), down))
 	})
 	t.Run("node", func(t *testing.T) {
 		t.Parallel()

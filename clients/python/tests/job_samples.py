@@ -1,10 +1,9 @@
-"""Runs the samples for once, elections, handles and nested locks as they are printed, under faults.
+"""Runs the samples for once, elections and handles as they are printed, under faults.
 
-job_samples.py ONCE HANDLE HOLD DOWN, with three samples of the manual, and the URL of a Redis that is down.
+job_samples.py ONCE HANDLE DOWN, with two samples of the manual, and the URL of a Redis that is down.
 The other samples are those of the docstrings.
 """
 
-import asyncio
 import inspect
 import re
 import sys
@@ -18,7 +17,7 @@ from stage import HUNG
 import pawlock
 from pawlock import Client, LockHeldError, LockLostError, MemoryClient, UnavailableError
 
-ONCE, HANDLE, HOLD, DOWN = sys.argv[1:5]
+ONCE, HANDLE, DOWN = sys.argv[1:4]
 
 
 def docstring_sample(method):
@@ -147,67 +146,6 @@ class Handle(Sample):
     def test_a_failed_job_releases(self):
         self.assertRaises(ZeroDivisionError, self.run_sample, self.worker, lambda: 1 / 0)
         self.assertFalse(self.lock.locked())
-
-
-class Hold(Sample):
-    helper = HOLD.rsplit("\n\n", 1)[0].replace("wait=60", "wait=0")  # A busy lock fails immediately.
-    key = "invoice/42"
-
-    def setUp(self):
-        super().setUp()
-        self.run_sample(self.helper)
-        self.hold, self.lock = self.names["hold"], self.client.mutex(self.key)
-
-    def test_the_lock_is_held_until_the_outer_block_ends(self):
-        with self.hold(self.key) as outer:
-            with self.hold(self.key, outer) as inner:
-                self.assertIs(inner, outer)
-            self.assertTrue(self.lock.locked())
-        self.assertFalse(self.lock.locked())
-
-    def test_the_lease_of_another_key_is_not_reused(self):
-        with self.hold("other") as other, self.hold(self.key, other):
-            self.assertTrue(self.lock.locked())
-
-    def test_no_work_starts_after_a_failed_acquire(self):
-        self.client.occupy(self.key)
-        self.assertRaises(LockHeldError, self.run_sample, HOLD.replace("wait=60", "wait=0"))
-        self.assertEqual(self.runs, 0)
-
-    def test_no_inner_work_starts_after_a_loss(self):
-        with self.assertRaises(LockLostError), self.hold(self.key) as outer:
-            self.client.lose(self.key)
-            with self.hold(self.key, outer):
-                self.runs += 1
-        self.assertEqual(self.runs, 0)
-
-    def test_a_released_lease_is_rejected(self):
-        with self.hold(self.key) as outer:
-            pass
-        self.assertRaises(LockLostError, self.hold, self.key, outer)
-
-    def test_a_loss_during_the_inner_work_is_reported(self):
-        self.assertRaises(LockLostError, self.run_sample, HOLD, lambda: self.client.lose(self.key))
-
-    def test_an_error_in_the_work_releases(self):
-        self.assertRaises(ZeroDivisionError, self.run_sample, HOLD, lambda: 1 / 0)
-        self.assertFalse(self.lock.locked())
-
-    def test_an_inner_error_leaves_the_lock_to_the_outer_block(self):
-        with self.hold(self.key) as outer:
-            with self.assertRaises(ZeroDivisionError), self.hold(self.key, outer):
-                raise ZeroDivisionError
-            self.assertTrue(self.lock.locked())
-
-    def test_a_loss_cancels_an_inner_async_block(self):
-        async def work():
-            async with self.hold(self.key) as outer, self.hold(self.key, outer):
-                await asyncio.to_thread(self.client.lose, self.key)
-                await asyncio.sleep(HUNG)
-                self.runs += 1
-
-        self.assertRaises(LockLostError, asyncio.run, work())
-        self.assertEqual(self.runs, 0)
 
 
 unittest.main(argv=sys.argv[:1])

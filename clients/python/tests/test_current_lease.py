@@ -83,16 +83,24 @@ class CurrentLease(unittest.IsolatedAsyncioTestCase):
         with reader:
             self.assertRaisesRegex(PawlError, "pass the key", current_lease)
 
-    def test_a_lease_that_has_ended_is_not_found(self):
+    def test_a_lost_lease_is_found_so_that_its_function_can_clean_up(self):
+        def lose_and_look():
+            self.client.lose("k")
+            seen.append(current_lease("k").lost.is_set())
+
+        seen = []
+        self.assertRaises(LockLostError, self.lock(lose_and_look))
+        with self.assertRaises(LockLostError), self.lock:
+            lose_and_look()
+        self.assertEqual(seen, [True, True])
+
+        with self.lock, mock.patch("os.getpid", return_value=0):
+            self.assertRaisesRegex(LockLostError, "after the fork", current_lease("k").check)
+
+    def test_a_released_lease_is_not_found(self):
         with self.lock as lease:
-            with mock.patch("os.getpid", return_value=0):
-                self.assertRaisesRegex(LockLostError, "after the fork", current_lease, "k")
             lease.release()
             self.assertIsNone(found())
-
-        with contextlib.suppress(LockLostError), self.lock:
-            self.client.lose("k")
-            self.assertRaises(LockLostError, current_lease, "k")
 
         with self.assertRaises(TimeLimit), self.lock:
             sys.settrace(raise_on_next_call)

@@ -28,7 +28,7 @@ ADVICE = "Remove the inner lock. If its code needs the lease, pass it as an argu
 class _Lease(Protocol):
     key: str
 
-    def check(self) -> None: ...
+    def _loss(self) -> str: ...
 
 
 @dataclass(eq=False)
@@ -108,11 +108,11 @@ def is_at_with_statement(frame: FrameType) -> bool:
 
 
 def enclosing_lease(key: str) -> Any:
-    """Return the lease of the innermost block on key, or None. Raise LockLostError if that lease is lost."""
+    """Return the lease of the innermost block on key, or None. That lease may be lost."""
     for block in reversed(_enclosing_blocks(key)):
-        if block.holder():
+        # A block that has neither has ended without __exit__, and its release is due.
+        if block.holder() or block.lease._loss():
             return block.lease
-        block.lease.check()  # If it passes, the block has ended without __exit__, and its release is due.
     return None
 
 
