@@ -172,7 +172,7 @@ func TestTheRecipeForCelery(t *testing.T) {
 			host, port, _ := net.SplitHostPort(testserver.SharedPostgres(t).Addr)
 			database := fmt.Sprintf("host=%s port=%s user=postgres", host, port)
 			gate := fmt.Sprintf("SELECT pg_advisory_lock(%d);", len(pool))
-			code := change(t, blocks(t, "guides/python.md", "python", "# tasks.py")[0], documented, "redis://"+redis.Addr, "wait=0", "wait=0, ttl=9",
+			code := change(t, blocks(t, "guides/python.md", "python", "# tasks.py")[0], documented, "redis://"+redis.Addr, "wait=0.1", "wait=0.1, ttl=9",
 				`    print(f"{name} is done")`, fmt.Sprintf(`    import psycopg2
     print("querying", flush=True)
     psycopg2.connect(%q).cursor().execute(%q)

@@ -181,7 +181,7 @@ func TestTheGuidesCeleryTaskDoesNotOverlap(t *testing.T) {
 
 func TestTheGuidesCeleryTaskDoesNotRetryANestedLock(t *testing.T) {
 	t.Parallel()
-	worker := newPythonShop(t).startWorker(`sync_feed.delay("news")`, "time.sleep(1)", `locks.mutex(f"feed/{name}").acquire()`)
+	worker := newPythonShop(t).startWorker(`sync_feed.delay("news")`, "time.sleep(1)", `sync_feed._orig_run(name)`)
 	worker.await("raised unexpected: DeadlockError")
 	if got := awaitMessages(worker, 1); len(got) != 1 {
 		t.Errorf("got %q, want one start", got)
