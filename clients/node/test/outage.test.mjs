@@ -148,6 +148,22 @@ for (const [name, phases, want] of [
   });
 }
 
+for (const [status, want] of [[200, []], [503, ["STORE grants no locks"]]]) {
+  test(`aborted waits whose withdrawals get ${status} cause ${want.length} warnings`, async (t) => {
+    const s = stage(t);
+    await tryFor(s, 1, 200);
+    s.serve = (r) => r.op === "withdraw" && r.answer(status);
+    for (let call = 0; call < 4; call++) {
+      const request = new AbortController();
+      void s.outcome(s.client.mutex("k").acquire({ signal: request.signal }));
+      await s.pass(2000);
+      request.abort();
+      await s.pass();
+    }
+    assert.deepEqual(linesOf(s), want);
+  });
+}
+
 test("a waiter does not warn of a pause that ends early", async (t) => {
   const s = stage(t);
   s.serve = (r) => (s.now < 2000 ? r.answer(503, { error: "Redis is in quarantine", paused_ms: 30_000 }) : r.answer(200));

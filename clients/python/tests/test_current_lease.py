@@ -41,6 +41,15 @@ class CurrentLease(unittest.IsolatedAsyncioTestCase):
             leases = stack.enter_context(self.multi)
             self.assertEqual([found("a"), found("k")], list(leases))
 
+    def test_it_finds_a_lease_that_a_comprehension_has_put_on_an_exit_stack(self):
+        with contextlib.ExitStack() as stack:
+            leases = [stack.enter_context(lock) for lock in [self.lock]]
+            self.assertEqual([found()], leases)
+        with contextlib.ExitStack() as stack:
+            leases = tuple(stack.enter_context(lock) for lock in [self.lock])
+            self.assertEqual((found(),), leases)
+        self.assertIsNone(found())
+
     async def test_an_async_block_counts_only_for_its_own_task(self):
         async def look():
             return found()

@@ -138,7 +138,7 @@ export class Claim {
       const outcomeUnknown = signal.aborted || error instanceof UnavailableError;
       if (hasSent && outcomeUnknown) void this.#withdrawLater();
       // After an abort, the process may be about to exit, so also withdraw before returning.
-      if (hasSent && signal.aborted) await this.#withdraw(1000);
+      if (hasSent && signal.aborted) this.#noteWithdrawal(await this.#withdraw(1000));
 
       signal.throwIfAborted();
       // Don't throw a LockHeldError, which the caller would take as proof that the job has run.
@@ -347,9 +347,19 @@ export class Claim {
     return clamp(Date.now() - dueAt, 0, this.fields.every_ms ?? 0);
   }
 
-  async #withdraw(timeoutMs: number, id = this.#id): Promise<void> {
+  /** Returns the error of the request, if any. */
+  #withdraw(timeoutMs: number, id = this.#id): Promise<unknown> {
     const body = { ...this.fields, id };
-    await this.session.server.post("withdraw", body.key, body, timeoutMs).catch(() => undefined);
+    return this.session.server.post("withdraw", body.key, body, timeoutMs).then(() => undefined, (error: unknown) => error);
+  }
+
+  /** Counts a failed withdrawal as a failed acquire. A caller that aborts its wait meets an outage only here. */
+  #noteWithdrawal(error: unknown): void {
+    if (!(error instanceof UnavailableError) || this.session.keeper.closing) return;
+
+    const warning = new OutageWarning(this.session.server, this.fields.key);
+    warning.noteFailure(this.#now(), 0, this.#now());
+    warning.noteGivingUp(error);
   }
 
   /**

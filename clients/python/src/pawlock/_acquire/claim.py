@@ -579,8 +579,17 @@ class Claim:
 
         if self._attempts.last_wait is None:  # Nothing was sent.
             return
-        with suppress(PawlError):
+        try:
             self._server.send_last("withdraw", self._key, self._body(0))
+        except UnavailableError as error:
+            self._note_failed_withdrawal(error)
+        except PawlError:
+            pass
+
+    def _note_failed_withdrawal(self, error: UnavailableError) -> None:
+        """Count it as a failed acquire. A caller that cancels its wait meets an outage only here."""
+        if not self._keeper.closed:
+            OutageWarning(self._server, self._key).note_failure(error, clock.now(), 0, "gives_up")
 
     def _release_inherited(self) -> None:
         """Release the grant of a hand-over, if one has come."""

@@ -21,6 +21,7 @@ from .._runtime.loops import running_loop
 from .._values import Holder
 
 ENTERS = ("__enter__", "__aenter__", "enter_context", "enter_async_context")
+COMPREHENSIONS = ("<listcomp>", "<dictcomp>", "<setcomp>", "<genexpr>")
 GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 ADVICE = "Remove the inner lock. If its code needs the lease, pass it as an argument"
 
@@ -73,6 +74,8 @@ def note(
         frame = frame.f_back  # A context manager enters the block for its own caller.
     if not _begins_a_block(frame):
         return lambda: None
+    while frame.f_back and frame.f_code.co_name in COMPREHENSIONS:
+        frame = frame.f_back  # It fills the ExitStack of the function that contains it.
 
     name = (lease.key, owner())
     kept_frame = None if frame.f_code.co_flags & GENERATOR else frame
