@@ -29,7 +29,8 @@ ADVICE = "Remove the inner lock. If its code needs the lease, pass it as an argu
 class _Lease(Protocol):
     key: str
 
-    def _loss(self) -> str: ...
+    @property
+    def lost(self) -> threading.Event: ...
 
 
 @dataclass(eq=False)
@@ -114,7 +115,7 @@ def enclosing_lease(key: str) -> Any:
     """Return the lease of the innermost block on key, or None. That lease may be lost."""
     for block in reversed(_enclosing_blocks(key)):
         # A block that has neither has ended without __exit__, and its release is due.
-        if block.holder() or block.lease._loss():
+        if block.holder() or block.lease.lost.is_set():
             return block.lease
     return None
 

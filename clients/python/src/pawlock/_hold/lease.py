@@ -172,9 +172,6 @@ class Lease(Held):
         if self._term.released:
             raise LockLostError(f"lock {self.key!r} was released: acquire it again", key=self.key)
 
-    def _is_released(self) -> bool:
-        return self._term.released
-
     def _has_ended(self) -> bool:
         return bool(self._loss()) or self._term.released
 
