@@ -56,7 +56,9 @@ func TestAnOutageIsReportedOnceItHasLasted(t *testing.T) {
 	const s = time.Second
 	nothing := func(context.Context, *pawl.Lease) error { return nil }
 	tries := func(ctx context.Context, c *pawl.Client) { tryEachSecond(ctx, c, "k") }
-	waits := func(ctx context.Context, c *pawl.Client) { _ = c.With(pawl.Options{TTL: 30 * s}).Mutex("k").Do(ctx, nothing) }
+	waits := func(ctx context.Context, c *pawl.Client) {
+		_ = c.With(pawl.Options{TTL: 30 * s}).Mutex("k").Do(ctx, nothing)
+	}
 	campaigns := func(ctx context.Context, c *pawl.Client) {
 		_ = c.With(pawl.Options{TTL: 2 * s}).Election("k").Run(ctx, nothing)
 	}
