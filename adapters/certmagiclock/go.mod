@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/caddyserver/certmagic v0.25.6
-	github.com/pawlock/pawl v0.0.0-20270109173826-b4afb6824516
+	github.com/pawlock/pawl v0.0.0-20270109204622-9bf6454c84bf
 )
 
 require (
