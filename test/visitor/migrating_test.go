@@ -96,6 +96,7 @@ func main() {
 		lease  *pawl.Lease
 		locks  []*pawl.Lock
 		err    error
+		tick   time.Time
 		f      func(context.Context, *pawl.Lease) error
 	)
 	use(ctx, client, lease, locks, err, f)
