@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/examples/cache
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270109204622-9bf6454c84bf
+	github.com/pawlock/pawl v0.0.0-20270109212823-0cb0fa70ddd9
 	golang.org/x/sync v0.25.0
 )
 
