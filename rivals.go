@@ -98,7 +98,7 @@ func (w *waiter) caller() holdings.Caller {
 		caller.Patience = w.multi.rivals.sharePatience(caller.Patience, w.lock.client.now().At)
 	}
 
-	switch limits := w.lock.onceWait; {
+	switch limits := w.lock.onceWait(); {
 	case !w.waits:
 	case limits != nil:
 		if left := limits.Holder - w.waited(); left > holdings.TryLimit { // or a job would be skipped where a try succeeds

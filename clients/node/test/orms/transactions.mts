@@ -864,14 +864,13 @@ test("on MySQL, the check after the work's own rollback does not reach the conne
   const { mock } = t.mock.method(require("mysql2").Connection.prototype, "query");
 
   for (const db of [knexDb, sequelize] as { transaction(): PromiseLike<{ rollback(): unknown }> }[]) {
-    let next: { rollback(): unknown } | undefined;
+    const opened: { rollback(): unknown }[] = [];
     let nextConnection: unknown;
     await assert.rejects(lock.transaction(db, "mysql", async (tx) => {
       const connection = mock.calls.at(-1)!.this;
       await (tx as { rollback(): unknown }).rollback();
-      while (nextConnection !== connection) {
-        await next?.rollback();
-        next = await db.transaction();
+      while (nextConnection !== connection) { // Keep the other connections, or the pool may offer one of them forever.
+        opened.push(await db.transaction());
         nextConnection = mock.calls.at(-1)!.this;
       }
       mock.resetCalls();
@@ -879,7 +878,7 @@ test("on MySQL, the check after the work's own rollback does not reach the conne
     }), RangeError);
 
     const reached = mock.calls.filter((call: { this: unknown }) => call.this === nextConnection).length;
-    await next!.rollback();
+    for (const transaction of opened) await transaction.rollback();
     assert.equal(reached, 0);
   }
 });
