@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/caddyserver/certmagic v0.25.6
-	github.com/pawlock/pawl v0.0.0-20270109212823-0cb0fa70ddd9
+	github.com/pawlock/pawl v0.0.0-20270109223652-c306ad3b0dbf
 )
 
 require (

@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/adapters/tusdlock
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270109212823-0cb0fa70ddd9
+	github.com/pawlock/pawl v0.0.0-20270109223652-c306ad3b0dbf
 	github.com/tus/tusd/v2 v2.9.1
 )
 

@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/kubernetes/kubeconfig
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270109212823-0cb0fa70ddd9
+	github.com/pawlock/pawl v0.0.0-20270109223652-c306ad3b0dbf
 	golang.org/x/term v0.47.0
 	k8s.io/client-go v0.36.8
 	sigs.k8s.io/json v0.0.0-20250730193827-2d320260d730

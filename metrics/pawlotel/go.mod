@@ -3,7 +3,7 @@ module github.com/pawlock/pawl/metrics/pawlotel
 go 1.26.0
 
 require (
-	github.com/pawlock/pawl v0.0.0-20270109212823-0cb0fa70ddd9
+	github.com/pawlock/pawl v0.0.0-20270109223652-c306ad3b0dbf
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0

@@ -7,7 +7,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/config v1.34.2
 	github.com/aws/aws-sdk-go-v2/credentials v1.22.2
 	github.com/aws/aws-sdk-go-v2/service/sts v1.57.2
-	github.com/pawlock/pawl v0.0.0-20270109212823-0cb0fa70ddd9
+	github.com/pawlock/pawl v0.0.0-20270109223652-c306ad3b0dbf
 )
 
 require (
