@@ -125,6 +125,7 @@ func TestALeaseIsSmall(t *testing.T) {
 			checkSize(t, clumsy(keepsNothing), &pawl.Options{TTL: 30 * time.Second, RenewEvery: time.Second}, func(all []*pawl.Lease) {
 				renewed.Store(0)
 				time.Sleep(5500 * time.Millisecond)
+				dropStoppedTimers()
 				synctest.Wait()
 				if got := renewed.Load(); got < int64(4*len(all)) {
 					t.Errorf("got %d renewals of %d leases, want four of each", got, len(all))
@@ -185,6 +186,13 @@ func each(t *testing.T, all []*pawl.Lease, f func(int) error) {
 	if t.Failed() {
 		t.FailNow()
 	}
+}
+
+// dropStoppedTimers frees the stopped timers of a bubble, and the contexts that they refer to.
+// Outside a bubble the runtime frees them when they are many. Inside, it sweeps only when a timer that was moved is due.
+func dropStoppedTimers() {
+	time.AfterFunc(time.Hour, func() {}).Reset(time.Microsecond)
+	time.Sleep(2 * time.Microsecond)
 }
 
 func heap() int64 {
